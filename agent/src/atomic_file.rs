@@ -12,7 +12,7 @@ const PRIVATE: u32 = 0o600;
 
 /// Checks that a file can be created next to `path`.
 pub(crate) fn check(path: &Path) -> io::Result<()> {
-    fs::remove_file(create_beside(path)?.0)
+    fs::remove_file(create_temporary(path)?.0)
 }
 
 /// Replaces a file with `text` and `mode`, regardless of the umask. `prepare` runs before the file
@@ -23,29 +23,29 @@ pub(crate) fn replace(
     mode: u32,
     prepare: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let (aside, mut file) = create_beside(path)?;
+    let (temporary, mut file) = create_temporary(path)?;
     let replaced = file.write_all(text).and_then(|()| {
         prepare(&file)?;
         file.set_permissions(Permissions::from_mode(mode))?;
         file.sync_all()?;
-        fs::rename(&aside, path)
+        fs::rename(&temporary, path)
     });
     if replaced.is_err() {
         // Report the first error, not this one.
-        let _ = fs::remove_file(&aside);
+        let _ = fs::remove_file(&temporary);
     }
     replaced
 }
 
 /// Creates a hidden, randomly named file in the same directory.
-fn create_beside(path: &Path) -> io::Result<(PathBuf, File)> {
+fn create_temporary(path: &Path) -> io::Result<(PathBuf, File)> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let chance = RandomState::new().build_hasher().finish();
-    let aside = path.with_file_name(format!(".{name}.tmp.{chance:016x}"));
+    let random = RandomState::new().build_hasher().finish();
+    let temporary = path.with_file_name(format!(".{name}.tmp.{random:016x}"));
     let file = OpenOptions::new()
         .write(true)
         .create_new(true)
         .mode(PRIVATE)
-        .open(&aside)?;
-    Ok((aside, file))
+        .open(&temporary)?;
+    Ok((temporary, file))
 }

@@ -12,7 +12,7 @@ pub const LIFETIMES_WATCH_WAIT_MS: u64 = 5_000;
 /// Maximum size of a template, and of a string that a template function produces.
 pub const TEMPLATE_BYTES_MAX: usize = 8 << 20;
 /// Maximum total loop iterations in one rendering.
-pub const TEMPLATE_TURNS_MAX: u64 = 1_000_000;
+pub const TEMPLATE_ITERATIONS_MAX: u64 = 1_000_000;
 /// Maximum indentation, in spaces.
 pub const TEMPLATE_INDENT_MAX: usize = 1_000;
 /// Maximum recursion depth of `executeTemplate`.
@@ -36,21 +36,21 @@ pub const TEMPLATE_RETRY_MS_MAX: u64 = 60_000;
 /// Consecutive failures after which `exit_on_retry_failure` stops the agent.
 pub const TEMPLATE_FAILURES_MAX: u32 = 12;
 /// Time that the `exec` child process has to exit before it is killed.
-pub const EXEC_END_MS_MAX: u64 = 30_000;
+pub const EXEC_STOP_MS_MAX: u64 = 30_000;
 /// Timeout of the agent's own calls, including retries. Longer than a failover.
 pub const CLUSTER_CALL_MS_MAX: u64 = 20_000;
 /// Time that the agent's tasks have to stop at shutdown.
-pub const END_MS_MAX: u64 = 10_000;
+pub const SHUTDOWN_MS_MAX: u64 = 10_000;
 /// Maximum size of a file that holds a secret.
 pub const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
 /// The agent logs in again when the remaining TTL falls to the full TTL divided by this.
-pub const LOGIN_ROOM_PART: u32 = 3;
+pub const RELOGIN_TTL_DIVISOR: u32 = 3;
 /// Delay before the watch on the agent's own token is reopened.
-pub const END_WATCH_RETRY_MS: u64 = 5_000;
+pub const TOKEN_WATCH_RETRY_MS: u64 = 5_000;
 /// Interval for polling the token's validity, if the agent may not watch it.
-pub const END_LOOK_MS: u64 = 60_000;
+pub const TOKEN_POLL_MS: u64 = 60_000;
 /// Retry interval for checking whether a wrapped token was unwrapped, while no server responds.
-pub const OPENING_LOOK_MS: u64 = 1_000;
+pub const UNWRAP_POLL_MS: u64 = 1_000;
 /// Initial backoff after a failed sink write.
 pub const SINK_RETRY_MS_MIN: u64 = 1_000;
 /// Maximum backoff after a failed sink write.
@@ -63,22 +63,22 @@ pub const CACHE_BYTES_MAX: usize = 128 << 20;
 /// Interval between sweeps for expired cache entries.
 pub const CACHE_SWEEP_MS: u64 = 30_000;
 /// An entry is not served during the last 10% of its TTL, up to this long.
-pub const LAST_MS_MAX: u64 = 30_000;
+pub const EXPIRY_MARGIN_MS_MAX: u64 = 30_000;
 /// Maximum cluster calls that other requests wait for, or that continue after their caller
 /// disconnects.
 pub const SHARED_CALLS_MAX: usize = 1_024;
 /// Maximum paths remembered as having no lease. Identical requests for these do not wait for each
 /// other.
-pub const PLAIN_PATHS_MAX: usize = 4_096;
+pub const UNLEASED_PATHS_MAX: usize = 4_096;
 /// Timeout of a forwarded request, unless its caller sets a shorter one.
 pub const FORWARD_MS_MAX: u64 = 60_000;
 /// Maximum size of a response for a template.
-pub const TEMPLATE_ANSWER_BYTES_MAX: usize = 16 << 20;
+pub const TEMPLATE_RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Interval for reloading the TLS certificates used to call the cluster.
-pub const CERTIFICATES_LOOK_MS: u64 = 30_000;
+pub const CERTIFICATES_RELOAD_MS: u64 = 30_000;
 /// Lease termination events buffered for templates. After an overflow, templates recheck all their
 /// leases.
-pub const LEASE_ENDS_MAX: usize = 1_024;
+pub const LEASE_EVENTS_MAX: usize = 1_024;
 /// Maximum operations in a pod's JSON patch for its agent container.
 pub const CONTAINER_PATCH_STEPS_MAX: usize = 100;
 /// Maximum path segments in such an operation.

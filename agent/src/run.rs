@@ -20,12 +20,12 @@ use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
 use self::pid_file::PidFile;
-use self::reload::Reload;
-use crate::auth::Handler;
+use self::reload::Reloader;
+use crate::auth::AuthHandler;
 use crate::config::{AgentConfig, Options};
-use crate::limits::{CERTIFICATES_LOOK_MS, END_MS_MAX, EXEC_END_MS_MAX};
+use crate::limits::{CERTIFICATES_RELOAD_MS, EXEC_STOP_MS_MAX, SHUTDOWN_MS_MAX};
 use crate::proxy::{Listeners, Proxy};
-use crate::sink::Server;
+use crate::sink::SinkServer;
 use crate::template;
 
 /// An error that prevented the agent from starting, or stopped it.
@@ -48,7 +48,7 @@ pub enum RunError {
     Listen(#[from] ListenError),
     /// A task panicked.
     #[error("an agent task failed unexpectedly; see the log")]
-    Broken,
+    TaskFailed,
     /// Rendering a template or reading its secrets failed.
     #[error("template: {0}")]
     Template(template::TemplateError),
@@ -66,7 +66,7 @@ pub enum RunError {
 }
 
 /// The agent's running tasks.
-struct Parts {
+struct Tasks {
     /// Tasks that run until the agent stops.
     serving: JoinSet<Result<(), RunError>>,
     /// Tasks that write sinks and templates. With `exit_after_auth`, the agent exits when they have
@@ -80,7 +80,7 @@ struct Parts {
 /// # Errors
 /// See [`RunError`].
 pub fn serve(options: &Options) -> Result<u8, RunError> {
-    let config = AgentConfig::load(options, &Environment::of_process())?;
+    let config = AgentConfig::load(options, &Environment::from_process())?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -89,7 +89,7 @@ pub fn serve(options: &Options) -> Result<u8, RunError> {
             source,
         })?;
     let result = runtime.block_on(run(config, options));
-    runtime.shutdown_timeout(Duration::from_millis(END_MS_MAX));
+    runtime.shutdown_timeout(Duration::from_millis(SHUTDOWN_MS_MAX));
     match result {
         Ok(()) => Ok(0),
         Err(RunError::Exited(code)) => Ok(u8::try_from(code).unwrap_or(1)),
@@ -131,13 +131,13 @@ async fn run_logged(
     })?;
     let client = config.cluster.client().map_err(RunError::Cluster)?;
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
-    banner::show(&config);
+    banner::print(&config);
     let (publish_client, clients) = watch::channel(client);
     let (publish_session, sessions) = watch::channel(None);
     let (issue, issued) = watch::channel(None);
     let stop = CancellationToken::new();
     let once = config.exit_after_auth;
-    let mut parts = Parts {
+    let mut tasks = Tasks {
         serving: JoinSet::new(),
         writing: JoinSet::new(),
     };
@@ -152,7 +152,7 @@ async fn run_logged(
     let listeners = Listeners::bind(&config.proxy, &proxy, metrics, &quit).await?;
     let certificates = listeners.tls_reloads();
     let serving = listeners.serve(stop.clone());
-    parts.serving.spawn(async move {
+    tasks.serving.spawn(async move {
         serving.await;
         Ok(())
     });
@@ -160,44 +160,55 @@ async fn run_logged(
     // Bind before logging in, so that a failed bind does not waste a secret ID, and the listeners
     // are ready by the time a token is visible.
     if let Some(auto_auth) = &config.auto_auth {
-        let sinks = Server::new(&auto_auth.sinks, issued).map_err(RunError::Sink)?;
-        parts.writing.spawn(until(stop.clone(), async move {
-            sinks.run(once).await;
-            Ok(())
-        }));
-        let handler = Handler {
+        let sinks = SinkServer::new(&auto_auth.sinks, issued).map_err(RunError::Sink)?;
+        tasks
+            .writing
+            .spawn(run_until_stopped(stop.clone(), async move {
+                sinks.run(once).await;
+                Ok(())
+            }));
+        let handler = AuthHandler {
             method: auto_auth.method.clone(),
             sinks: auto_auth.sinks.clone(),
             clients,
             sessions: publish_session.clone(),
             issued: issue,
         };
-        parts.serving.spawn(until(stop.clone(), async move {
-            match handler.run().await {
-                Ok(never) => match never {},
-                Err(problem) => Err(RunError::Auth(problem)),
-            }
-        }));
+        tasks
+            .serving
+            .spawn(run_until_stopped(stop.clone(), async move {
+                match handler.run().await {
+                    Ok(never) => match never {},
+                    Err(problem) => Err(RunError::Auth(problem)),
+                }
+            }));
     }
 
     let runs_program = config.template.exec.is_some();
     let (publish_templates, templates) = watch::channel(config.template.clone());
     // Start the renderer even without templates, because SIGHUP may add some.
     if !config.template.is_empty() || config.auto_auth.is_some() && !once {
-        let ends = proxy.lease_ends();
-        let rendering = template::run(templates, proxy, sessions, ends, once, stop.clone());
-        parts.writing.spawn(async move {
+        let lease_terminations = proxy.lease_terminations();
+        let rendering = template::run(
+            templates,
+            proxy,
+            sessions,
+            lease_terminations,
+            once,
+            stop.clone(),
+        );
+        tasks.writing.spawn(async move {
             match rendering.await {
-                Ok(template::Ended::Exited(code)) => Err(RunError::Exited(code)),
-                Ok(template::Ended::Stopped | template::Ended::Rendered) => Ok(()),
+                Ok(template::RenderExit::Exited(code)) => Err(RunError::Exited(code)),
+                Ok(template::RenderExit::Stopped | template::RenderExit::Rendered) => Ok(()),
                 Err(error) => Err(RunError::Template(error)),
             }
         });
     }
 
-    let mut reload = Reload {
+    let mut reload = Reloader {
         certificates,
-        written: config.cluster.certificates_written(),
+        certificate_mtimes: config.cluster.certificate_mtimes(),
         options: options.clone(),
         config,
         logs,
@@ -205,46 +216,46 @@ async fn run_logged(
         templates: publish_templates,
     };
     systemd::notify_ready();
-    let mut result = parts
+    let mut result = tasks
         .until_stopped(&mut signals, &quit, &mut reload, once)
         .await;
     tracing::info!(target: "tenure_agent::agent", "shutting down");
     stop.cancel();
     systemd::notify_stopping();
-    let ended = async {
-        while let Some(ended) = parts.writing.join_next().await {
-            if let Ok(Err(error @ RunError::Exited(_))) = ended {
+    let finished = async {
+        while let Some(finished) = tasks.writing.join_next().await {
+            if let Ok(Err(error @ RunError::Exited(_))) = finished {
                 result = Err(error);
             }
         }
-        while parts.serving.join_next().await.is_some() {}
+        while tasks.serving.join_next().await.is_some() {}
     };
-    let of_program = if runs_program { EXEC_END_MS_MAX } else { 0 };
-    let bound = Duration::from_millis(END_MS_MAX + of_program);
-    if tokio::time::timeout(bound, ended).await.is_err() {
+    let exec_stop_ms = if runs_program { EXEC_STOP_MS_MAX } else { 0 };
+    let limit = Duration::from_millis(SHUTDOWN_MS_MAX + exec_stop_ms);
+    if tokio::time::timeout(limit, finished).await.is_err() {
         tracing::warn!(target: "tenure_agent::agent", "an agent task did not stop in time; exiting anyway");
     }
     result
 }
 
 /// Runs a task until it finishes or the agent stops.
-async fn until(
+async fn run_until_stopped(
     stop: CancellationToken,
-    part: impl Future<Output = Result<(), RunError>>,
+    task: impl Future<Output = Result<(), RunError>>,
 ) -> Result<(), RunError> {
-    stop.run_until_cancelled(part).await.unwrap_or(Ok(()))
+    stop.run_until_cancelled(task).await.unwrap_or(Ok(()))
 }
 
-impl Parts {
+impl Tasks {
     /// Waits for a stop signal, a failed task or, if `once` is set, all writing tasks to finish.
     async fn until_stopped(
         &mut self,
         signals: &mut Signals,
         quit: &CancellationToken,
-        reload: &mut Reload,
+        reload: &mut Reloader,
         once: bool,
     ) -> Result<(), RunError> {
-        let mut look = interval(Duration::from_millis(CERTIFICATES_LOOK_MS));
+        let mut certificate_ticks = interval(Duration::from_millis(CERTIFICATES_RELOAD_MS));
         loop {
             if once && self.writing.is_empty() {
                 tracing::info!(target: "tenure_agent::agent", "all sinks and templates are written; exiting because exit_after_auth is set");
@@ -252,7 +263,7 @@ impl Parts {
             }
             tokio::select! {
                 () = quit.cancelled() => return Ok(()),
-                _ = look.tick() => reload.look(),
+                _ = certificate_ticks.tick() => reload.check_certificates(),
                 signal = signals.next() => match signal {
                     Signal::Stop => return Ok(()),
                     Signal::Reload => {
@@ -261,8 +272,8 @@ impl Parts {
                         systemd::notify_ready();
                     }
                 },
-                Some(ended) = self.serving.join_next() => ended.unwrap_or(Err(RunError::Broken))?,
-                Some(ended) = self.writing.join_next() => ended.unwrap_or(Err(RunError::Broken))?,
+                Some(finished) = self.serving.join_next() => finished.unwrap_or(Err(RunError::TaskFailed))?,
+                Some(finished) = self.writing.join_next() => finished.unwrap_or(Err(RunError::TaskFailed))?,
             }
         }
     }

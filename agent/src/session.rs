@@ -18,7 +18,7 @@ pub struct Session {
 
 impl Session {
     /// Returns whether both sessions have the same token, possibly with different clients.
-    pub(crate) fn has_token_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_token(&self, other: &Self) -> bool {
         self.token.expose() == other.token.expose()
     }
 }
@@ -28,7 +28,7 @@ impl Session {
 pub type Sessions = watch::Receiver<Option<Arc<Session>>>;
 
 /// Publishes the current session.
-pub(crate) type Publisher = watch::Sender<Option<Arc<Session>>>;
+pub(crate) type SessionSender = watch::Sender<Option<Arc<Session>>>;
 
 /// Receives the client without a token. It is replaced when the certificates are reloaded.
 pub type Clients = watch::Receiver<Client>;

@@ -19,18 +19,18 @@ impl Backoff {
 
     /// Returns the next delay: between 75% and 100% of the current step.
     pub(crate) fn next(&mut self) -> Duration {
-        let whole = self.next.min(self.max);
-        self.next = whole.saturating_mul(2).min(self.max);
-        whole * 3 / 4 + part(whole / 4)
+        let step = self.next.min(self.max);
+        self.next = step.saturating_mul(2).min(self.max);
+        step * 3 / 4 + jitter(step / 4)
     }
 }
 
 /// Returns a random duration below `max`.
-pub(crate) fn part(most: Duration) -> Duration {
+pub(crate) fn jitter(max: Duration) -> Duration {
     // `RandomState` is randomly seeded, which is good enough for jitter.
-    let chance = RandomState::new().build_hasher().finish();
-    let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
-    Duration::from_nanos(chance % nanos.max(1))
+    let random = RandomState::new().build_hasher().finish();
+    let nanos = u64::try_from(max.as_nanos()).unwrap_or(u64::MAX);
+    Duration::from_nanos(random % nanos.max(1))
 }
 
 /// Sleeps until `at`, or forever if it is `None`.
@@ -46,12 +46,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_grow_to_their_longest() {
+    fn backoff_doubles_up_to_the_maximum() {
         let second = Duration::from_secs(1);
         let mut backoff = Backoff::new(second, second * 5);
-        for whole in [1, 2, 4, 5, 5] {
-            let (wait, whole) = (backoff.next(), second * whole);
-            assert!(wait >= whole * 3 / 4 && wait <= whole, "{wait:?} {whole:?}");
+        for step in [1, 2, 4, 5, 5] {
+            let (wait, step) = (backoff.next(), second * step);
+            assert!(wait >= step * 3 / 4 && wait <= step, "{wait:?} {step:?}");
         }
     }
 }

@@ -4,8 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use fake::{Fake, ROOT, refusal};
-use tenure_agent::lifetimes::{GivenLife, Lifetimes};
+use fake::{Fake, ROOT, error_status};
+use tenure_agent::lifetimes::{LeaseTerms, Lifetimes};
 use tenure_client::{Client, Renewable, RenewalEvent, Secret};
 use tenure_proto::v1::{self, lease_event::Subject};
 use tokio::{sync::watch, time::timeout};
@@ -16,17 +16,17 @@ mod fake;
 
 const SOON: Duration = Duration::from_secs(20);
 
-fn given() -> GivenLife {
-    GivenLife {
+fn terms() -> LeaseTerms {
+    LeaseTerms {
         asked_at: Instant::now(),
         life: Some(Duration::from_secs(3600)),
         renewable: true,
     }
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
+async fn until(what: &str, condition: impl Fn() -> bool) {
     let waiting = async {
-        while !holds() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -37,14 +37,14 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 /// Returns a watch response with no events, at `revision`.
-fn shown(revision: u64) -> v1::WatchResponse {
+fn progress(revision: u64) -> v1::WatchResponse {
     v1::WatchResponse {
         revision,
         ..Default::default()
     }
 }
 
-fn ended(id: &str) -> v1::LeaseEvent {
+fn revoked_event(id: &str) -> v1::LeaseEvent {
     v1::LeaseEvent {
         kind: v1::LeaseEventKind::Revoked.into(),
         subject: Some(Subject::LeaseId(id.to_owned())),
@@ -52,11 +52,11 @@ fn ended(id: &str) -> v1::LeaseEvent {
     }
 }
 
-async fn next_end(lifetimes: &Lifetimes) -> (Renewable, String) {
+async fn next_termination(lifetimes: &Lifetimes) -> (Renewable, String) {
     let reading = async {
         loop {
-            if let (kept, RenewalEvent::Gone { reason }) = lifetimes.next().await {
-                return (kept, reason);
+            if let (renewable, RenewalEvent::Gone { reason }) = lifetimes.next().await {
+                return (renewable, reason);
             }
         }
     };
@@ -67,7 +67,7 @@ async fn next_end(lifetimes: &Lifetimes) -> (Renewable, String) {
 /// restarts from the present and rechecks all leases. Revoked leases and tokens are dropped, and a
 /// token's leases with it.
 #[tokio::test]
-async fn nothing_is_missed_when_watches_begin_anew() {
+async fn no_events_are_missed_when_watches_restart() {
     let server = Fake::new().serve().await;
     let fake = server.fake.clone();
     {
@@ -76,29 +76,29 @@ async fn nothing_is_missed_when_watches_begin_anew() {
         for token in ["hvs.a", "hvs.b"] {
             state.tokens.insert(token.into(), v1::TokenInfo::default());
         }
-        let compacted = refusal(Code::OutOfRange, "COMPACTED", None);
-        state.watches.push_back(vec![Ok(shown(7))]);
+        let compacted = error_status(Code::OutOfRange, "COMPACTED", None);
+        state.watches.push_back(vec![Ok(progress(7))]);
         state.watches.push_back(vec![Err(compacted)]);
         let end = v1::WatchResponse {
             revision: 21,
-            events: vec![ended("one"), ended("of another")],
+            events: vec![revoked_event("one"), revoked_event("of another")],
             tokens: vec![v1::WatchedToken {
                 position: 1,
                 reason: "INVALID_TOKEN".into(),
             }],
         };
-        state.watches.push_back(vec![Ok(shown(20)), Ok(end)]);
+        state.watches.push_back(vec![Ok(progress(20)), Ok(end)]);
     }
     let client = Client::builder().address(server.url()).build().unwrap();
     let (_login, sessions) = watch::channel(None);
     let (_clients, clients) = watch::channel(client);
     let lifetimes = Lifetimes::new(clients, sessions);
-    let keep = |token: &str, accessor: &str| {
-        (lifetimes.keep_token(&Secret::new(token), accessor, given())).unwrap();
+    let track = |token: &str, accessor: &str| {
+        (lifetimes.track_token(&Secret::new(token), accessor, terms())).unwrap();
     };
-    keep("hvs.a", "a");
-    lifetimes.keep_lease("a", "one", given()).unwrap();
-    lifetimes.keep_lease("a", "two", given()).unwrap();
+    track("hvs.a", "a");
+    lifetimes.track_lease("a", "one", terms()).unwrap();
+    lifetimes.track_lease("a", "two", terms()).unwrap();
     let renewed = |id: &str| {
         let state = fake.state();
         state
@@ -113,18 +113,21 @@ async fn nothing_is_missed_when_watches_begin_anew() {
     .await;
     assert_eq!(fake.state().watched_from, [None]);
 
-    keep("hvs.b", "b");
-    lifetimes.keep_lease("b", "three", given()).unwrap();
-    let (first, reason) = next_end(&lifetimes).await;
+    track("hvs.b", "b");
+    lifetimes.track_lease("b", "three", terms()).unwrap();
+    let (first, reason) = next_termination(&lifetimes).await;
     assert_eq!(
         (first, reason.as_str()),
         (Renewable::NamedToken("b".into()), "INVALID_TOKEN")
     );
-    let mut others = vec![next_end(&lifetimes).await, next_end(&lifetimes).await];
+    let mut others = vec![
+        next_termination(&lifetimes).await,
+        next_termination(&lifetimes).await,
+    ];
     others.sort();
-    let wanted = [("one", "REVOKED"), ("three", "INVALID_TOKEN")];
-    let wanted = wanted.map(|(id, reason)| (Renewable::Lease(id.into()), reason.to_owned()));
-    assert_eq!(others, wanted);
+    let expected = [("one", "REVOKED"), ("three", "INVALID_TOKEN")];
+    let expected = expected.map(|(id, reason)| (Renewable::Lease(id.into()), reason.to_owned()));
+    assert_eq!(others, expected);
     until("the lease is rechecked after the gap", || {
         renewed("two") == 2
     })
@@ -134,9 +137,9 @@ async fn nothing_is_missed_when_watches_begin_anew() {
         assert_eq!(state.watched_from[..3], [None, Some(8), None]);
         assert_eq!(state.watched_tokens[2], ["hvs.a", "hvs.b"]);
     }
-    assert!(lifetimes.keep_lease("b", "four", given()).is_err());
-    let shown = format!("{lifetimes:?}");
-    assert!(!shown.contains("hvs.") && !shown.contains(ROOT), "{shown}");
+    assert!(lifetimes.track_lease("b", "four", terms()).is_err());
+    let debug = format!("{lifetimes:?}");
+    assert!(!debug.contains("hvs.") && !debug.contains(ROOT), "{debug}");
 }
 
 /// Even without a session, streams must use the newest client, whose certificates or address may
@@ -148,13 +151,13 @@ async fn watches_move_to_the_newest_client() {
         let mut state = server.fake.state();
         state.holds_watches = true;
         (state.tokens).insert("hvs.a".into(), v1::TokenInfo::default());
-        state.watches.push_back(vec![Ok(shown(7))]);
+        state.watches.push_back(vec![Ok(progress(7))]);
     }
     let client = |address: String| Client::builder().address(address).build().unwrap();
     let (newest, clients) = watch::channel(client(old.url()));
     let (_login, sessions) = watch::channel(None);
     let lifetimes = Lifetimes::new(clients, sessions);
-    (lifetimes.keep_token(&Secret::new("hvs.a"), "a", given())).unwrap();
+    (lifetimes.track_token(&Secret::new("hvs.a"), "a", terms())).unwrap();
     let watches = |fake: &Fake| fake.state().watched_tokens.len();
     until("the old server has a watch", || watches(&old.fake) > 0).await;
     newest.send_replace(client(new.url()));

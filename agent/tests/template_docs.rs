@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use tenure_agent::template::language::functions::{GROUPS, REFUSED};
+use tenure_agent::template::language::functions::{GROUPS, UNSUPPORTED};
 
 /// Set by `make docs`.
 const WRITE: &str = "TENURE_WRITE_DOCS";
@@ -25,23 +25,23 @@ fn the_page_lists_all_functions() {
             "\n### {title}\n\n| Function | Description |\n|---|---|\n"
         )
         .unwrap();
-        for one in *group {
-            let about = one.about.replace('|', "\\|");
-            writeln!(functions, "| `{}` | {about} |", one.name).unwrap();
+        for function in *group {
+            let about = function.about.replace('|', "\\|");
+            writeln!(functions, "| `{}` | {about} |", function.name).unwrap();
         }
     }
     functions.push_str("\n### Unsupported functions\n\n| Function | Reason |\n|---|---|\n");
-    for (names, why) in REFUSED {
-        writeln!(functions, "| `{}` | {why} |", names.join("`, `")).unwrap();
+    for (names, reason) in UNSUPPORTED {
+        writeln!(functions, "| `{}` | {reason} |", names.join("`, `")).unwrap();
     }
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/agent-templates.md");
     let page = std::fs::read_to_string(&file).unwrap();
-    let (words, kept) = page.split_at(page.find(HEAD).unwrap());
+    let (intro, current) = page.split_at(page.find(HEAD).unwrap());
     if std::env::var_os(WRITE).is_some() {
-        std::fs::write(&file, format!("{words}{functions}")).unwrap();
+        std::fs::write(&file, format!("{intro}{functions}")).unwrap();
     } else {
         assert!(
-            kept == functions,
+            current == functions,
             "docs/agent-templates.md is out of date: run `make docs`"
         );
     }

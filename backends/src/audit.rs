@@ -10,11 +10,11 @@ use crate::{
 
 /// How a field's value appears in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum AuditVisibility {
     /// In plaintext.
     InClear,
     /// Strings are hashed; numbers and booleans are not. Applies to undeclared fields.
-    TextsHashed,
+    StringsHashed,
     /// All values are hashed, because the field holds secrets.
     AllHashed,
 }
@@ -23,42 +23,42 @@ pub enum Shown {
 /// endpoint's fields.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AuditedFields {
-    own: &'static [Field],
+    endpoint_fields: &'static [Field],
     /// The fields of the write endpoint at the same path, which a read returns.
-    written: &'static [Field],
+    write_fields: &'static [Field],
 }
 
 impl AuditedFields {
     /// Returns the fields of the endpoint at `path`, or no fields if no backend serves the path.
-    pub fn of(mount: &MountRecord, path: &str, operation: Operation) -> Self {
-        let above = mount.path.segments().count();
-        let below: Vec<_> = path.split('/').skip(above).collect();
-        let Some(backend) = Backend::of(mount) else {
+    pub fn for_request(mount: &MountRecord, path: &str, operation: Operation) -> Self {
+        let mount_depth = mount.path.segments().count();
+        let segments: Vec<_> = path.split('/').skip(mount_depth).collect();
+        let Some(backend) = Backend::for_mount(mount) else {
             return Self::default();
         };
         let fields = |verb| {
-            let found = backend.endpoint(verb, &below);
+            let found = backend.endpoint(verb, &segments);
             found.map_or(&[][..], |(endpoint, _)| endpoint.fields)
         };
         Self {
-            own: fields(verb_of(operation)),
-            written: fields(Verb::Write),
+            endpoint_fields: fields(operation_verb(operation)),
+            write_fields: fields(Verb::Write),
         }
     }
 
     /// Returns how the field `name` appears in the audit log.
-    pub fn shown(&self, name: &str) -> Shown {
-        let all = || self.own.iter().chain(self.written);
+    pub fn visibility(&self, name: &str) -> AuditVisibility {
+        let all = || self.endpoint_fields.iter().chain(self.write_fields);
         let named = all().find(|field| field.name == name);
         match named.or_else(|| all().find(|field| field.kind == FieldKind::Others)) {
-            None => Shown::TextsHashed,
-            Some(field) if field.public => Shown::InClear,
-            Some(_) => Shown::AllHashed,
+            None => AuditVisibility::StringsHashed,
+            Some(field) if field.public => AuditVisibility::InClear,
+            Some(_) => AuditVisibility::AllHashed,
         }
     }
 }
 
-fn verb_of(operation: Operation) -> Verb {
+fn operation_verb(operation: Operation) -> Verb {
     match operation {
         Operation::Create | Operation::Update => Verb::Write,
         Operation::Read => Verb::Read,

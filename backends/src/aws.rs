@@ -10,12 +10,12 @@ pub struct AwsCall {
     /// The credentials and endpoints to use.
     pub account: AwsAccount,
     /// The operation to perform.
-    pub asked: AwsQuestion,
+    pub operation: AwsOperation,
 }
 
 /// An operation on AWS.
 #[derive(Clone, PartialEq, Eq)]
-pub enum AwsQuestion {
+pub enum AwsOperation {
     /// An API action.
     Action(AwsAction),
     /// Waits until AWS accepts the account's newly created access key, which takes a few seconds to
@@ -57,21 +57,21 @@ pub struct AwsAction {
     /// The action's parameters.
     pub parameters: Vec<(String, String)>,
     /// A random parameter that changes each time the request is planned.
-    pub drawn: Drawn,
+    pub random_parameter: RandomParameter,
 }
 
 /// A randomly generated parameter. Equality ignores it, so that planning a request again does not
 /// repeat a completed action.
 #[derive(Clone, Debug, Default)]
-pub struct Drawn(pub Option<(&'static str, String)>);
+pub struct RandomParameter(pub Option<(&'static str, String)>);
 
-impl PartialEq for Drawn {
+impl PartialEq for RandomParameter {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Drawn {}
+impl Eq for RandomParameter {}
 
 impl AwsAction {
     /// Creates an IAM action.
@@ -80,7 +80,7 @@ impl AwsAction {
             service: AwsService::Iam,
             name,
             parameters: Vec::new(),
-            drawn: Drawn(None),
+            random_parameter: RandomParameter(None),
         }
     }
 
@@ -90,13 +90,13 @@ impl AwsAction {
             service: AwsService::Sts,
             name,
             parameters: Vec::new(),
-            drawn: Drawn(None),
+            random_parameter: RandomParameter(None),
         }
     }
 
     /// Sets the randomly generated parameter.
-    pub fn with_drawn(mut self, name: &'static str, value: String) -> Self {
-        self.drawn = Drawn(Some((name, value)));
+    pub fn with_random(mut self, name: &'static str, value: String) -> Self {
+        self.random_parameter = RandomParameter(Some((name, value)));
         self
     }
 
@@ -138,7 +138,7 @@ pub struct SignedRequest {
 
 /// The result of an AWS call. Does not implement `Debug` because it may hold secrets.
 #[derive(Clone)]
-pub enum AwsAnswer {
+pub enum AwsOutcome {
     /// The call succeeded.
     Done(AwsValues),
     /// AWS rejected the call.
@@ -153,28 +153,28 @@ pub enum AwsAnswer {
 }
 
 /// The actions that create a credential. All must succeed, in order.
-pub struct AwsMaking {
+pub struct AwsCredentialSteps {
     /// The credentials and endpoints to use.
     pub account: AwsAccount,
     /// The actions. The response to the last one contains the credential.
     pub actions: Vec<AwsAction>,
     /// Formats the credential as a JSON object.
-    pub shown: fn(&AwsValues) -> Option<String>,
+    pub to_json: fn(&AwsValues) -> Option<String>,
 }
 
 /// An IAM user to delete, together with everything attached to it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct EndedAwsUser {
+pub struct AwsUserRevocation {
     /// The credentials and endpoints to use.
     pub account: AwsAccount,
     /// The user's name.
     pub name: String,
     /// ID of the account in which the user was created. "Not found" from another account proves
     /// nothing.
-    pub made_in: String,
+    pub account_id: String,
     /// Whether "not found" means that the user is deleted. A new user may not have propagated yet,
     /// and the request that creates it may still be in flight.
-    pub missing_is_gone: bool,
+    pub missing_means_deleted: bool,
 }
 
 #[cfg(test)]
@@ -193,12 +193,12 @@ mod tests {
             .iter()
             .map(|(name, _)| name.as_str())
             .collect();
-        let wanted = [
+        let expected = [
             "PolicyArns.member.1.arn",
             "PolicyArns.member.2.arn",
             "Tags.member.1.Key",
             "Tags.member.1.Value",
         ];
-        assert_eq!(names, wanted);
+        assert_eq!(names, expected);
     }
 }

@@ -2,10 +2,10 @@
 //! validation, audit visibility, help, reference docs and the gRPC and HTTP APIs are all derived
 //! from the table.
 
-pub use tenure_core::mount::Kind;
+pub use tenure_core::mount::MountKind;
 use tenure_core::{
-    lease::LeaseInfo, policy::Operation, refusal::Refusal, state::MountRecord, token::TokenParams,
-    types::Ttl,
+    lease::LeaseInfo, policy::Operation, request_error::RequestError, state::MountRecord,
+    token::TokenParams, types::Ttl,
 };
 use zeroize::Zeroizing;
 
@@ -16,18 +16,18 @@ use crate::{
 };
 
 /// Handles a request to an endpoint.
-pub type Run = fn(&mut Request<'_>) -> Result<Reply, Refusal>;
+pub type EndpointHandler = fn(&mut Request<'_>) -> Result<Reply, RequestError>;
 /// Returns whether the resource at the request's path exists.
-pub type Exists = fn(&Scope<'_>) -> Result<bool, Refusal>;
+pub type Exists = fn(&Scope<'_>) -> Result<bool, RequestError>;
 /// Revalidates a login from its stored [`Login::renewal`] data.
-pub type Renew = fn(&mut Request<'_>, &[u8]) -> Result<Login, Refusal>;
+pub type Renew = fn(&mut Request<'_>, &[u8]) -> Result<Login, RequestError>;
 
 /// A secrets engine or an auth method.
 pub struct Backend {
     /// The mount type, such as `kv`.
     pub name: &'static str,
     /// Whether this is a secrets engine or an auth method.
-    pub kind: Kind,
+    pub kind: MountKind,
     /// The value of the mount option `version` that selects this backend, if its type has several
     /// versions.
     pub version: Option<u32>,
@@ -38,33 +38,33 @@ pub struct Backend {
     /// The endpoints. The most specific pattern wins, even if it does not support the operation.
     pub endpoints: &'static [Endpoint],
     /// The error for a path that matches no endpoint.
-    pub no_such_path: Refusal,
+    pub no_such_path: RequestError,
     /// Login behaviour. Set only for auth methods.
-    pub logins: Option<Logins>,
+    pub logins: Option<LoginSupport>,
     /// A task that the active node runs on each mount about once a minute, without a caller. It is
     /// paginated like a list.
-    pub periodic: Option<Run>,
+    pub periodic: Option<EndpointHandler>,
 }
 
 /// The login behaviour of an auth method.
-pub struct Logins {
+pub struct LoginSupport {
     /// Whether user names are case-insensitive. If so, they are normalized to lower case.
     pub case_insensitive: bool,
     /// Revalidates a login when its token is renewed. The user may have been deleted or given other
     /// policies.
     pub renew: Renew,
     /// The error for invalid credentials, regardless of the cause.
-    pub refusal: Refusal,
+    pub refusal: RequestError,
 }
 
-impl Logins {
+impl LoginSupport {
     /// Returns the mount's login behaviour, or `None` if it does not support logins.
-    pub fn of(mount: &MountRecord) -> Option<&'static Self> {
-        Backend::of(mount)?.logins.as_ref()
+    pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
+        Backend::for_mount(mount)?.logins.as_ref()
     }
 
     /// Returns the canonical form of a user name.
-    pub fn spell(&self, name: &str) -> String {
+    pub fn normalize_name(&self, name: &str) -> String {
         match self.case_insensitive {
             true => name.to_lowercase(),
             false => name.to_owned(),
@@ -80,7 +80,7 @@ pub struct Endpoint {
     /// The operation.
     pub verb: Verb,
     /// The authentication that the endpoint requires.
-    pub caller: Caller,
+    pub caller: EndpointAuth,
     /// The fields that it implements. Unknown fields are ignored with a warning that names them.
     pub fields: &'static [Field],
     /// The fields that Vault or OpenBao accept here and that it does not implement.
@@ -90,10 +90,10 @@ pub struct Endpoint {
     pub exists: Option<Exists>,
     /// Whether a standby can serve this write, because it computes a result and rarely changes
     /// state. If it does change state, it is forwarded to the active node.
-    pub anywhere: bool,
+    pub runs_on_standby: bool,
     /// The handler. It is pure except for randomness, and may run again on a newer state. Its only
     /// outputs are the request's transaction and the reply.
-    pub run: Run,
+    pub run: EndpointHandler,
     /// One line of help.
     pub help: &'static str,
 }
@@ -101,15 +101,20 @@ pub struct Endpoint {
 impl Endpoint {
     /// Creates an endpoint that requires a token and has no fields. Override the defaults with
     /// struct update syntax.
-    pub const fn new(verb: Verb, path: &'static str, run: Run, help: &'static str) -> Self {
+    pub const fn new(
+        verb: Verb,
+        path: &'static str,
+        run: EndpointHandler,
+        help: &'static str,
+    ) -> Self {
         Self {
             path,
             verb,
-            caller: Caller::Token,
+            caller: EndpointAuth::Token,
             fields: &[],
             unsupported: &[],
             exists: None,
-            anywhere: false,
+            runs_on_standby: false,
             run,
             help,
         }
@@ -155,13 +160,13 @@ impl Verb {
 
 /// The authentication that an endpoint requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caller {
+pub enum EndpointAuth {
     /// A token whose policies allow the operation.
     Token,
     /// A token that also has `sudo` on the path.
     Sudo,
     /// No token. Intended for logins; any other use needs a good reason.
-    Anybody,
+    Unauthenticated,
 }
 
 /// An endpoint's response. Does not implement `Debug` because it may hold secrets.
@@ -202,7 +207,7 @@ pub struct Login {
     /// The user's name in this auth method, which identifies the entity.
     pub alias: String,
     /// The settings of the token to create.
-    pub terms: TokenParams,
+    pub token_params: TokenParams,
     /// Backend-specific data for `renew`, stored with the token.
     pub renewal: Vec<u8>,
 }

@@ -2,56 +2,56 @@
 //! them. The mount is looked up by ID, so it may have moved since.
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendKey, CredentialRecord},
     token::{Context, ErrorKind},
     types::{MountId, Ttl},
 };
 
 use crate::{
-    aws::EndedAwsUser,
+    aws::AwsUserRevocation,
     backend::Backend,
-    postgres::{EndedUser, PostgresAnswer, PostgresServer},
-    question::{Answer, Answers, Question},
+    external_call::{ExternalCall, ExternalCalls, ExternalResult},
+    postgres::{PostgresOutcome, PostgresServer, PostgresUserRevocation},
     refusals::UNREACHABLE,
     request::Scope,
     secrets::{aws, database},
 };
 
 /// Describes how to revoke an external credential.
-pub enum EndedCredential {
+pub enum CredentialRevocation {
     /// A PostgreSQL user.
-    Postgres(PostgresServer, EndedUser),
+    Postgres(PostgresServer, PostgresUserRevocation),
     /// An IAM user.
-    Aws(EndedAwsUser),
+    Aws(AwsUserRevocation),
 }
 
 /// A backend's functions for renewing and revoking its credentials.
-struct Maker {
+struct CredentialIssuer {
     backend: &'static Backend,
     /// Returns the external call that updates the expiry time, or `None` if none is needed.
-    renew: fn(&Scope<'_>, &CredentialRecord, Ttl) -> Result<Option<Question>, Refusal>,
-    end: fn(&Scope<'_>, &CredentialRecord) -> Result<EndedCredential, Refusal>,
+    renew: fn(&Scope<'_>, &CredentialRecord, Ttl) -> Result<Option<ExternalCall>, RequestError>,
+    revocation: fn(&Scope<'_>, &CredentialRecord) -> Result<CredentialRevocation, RequestError>,
 }
 
 /// The backends that issue external credentials.
-static MAKERS: &[Maker] = &[
-    Maker {
+static ISSUERS: &[CredentialIssuer] = &[
+    CredentialIssuer {
         backend: &database::BACKEND,
         renew: |scope, record, ttl| {
             let call = database::renew(scope, record, ttl)?;
-            Ok(Some(Question::Postgres(Box::new(call))))
+            Ok(Some(ExternalCall::Postgres(Box::new(call))))
         },
-        end: |scope, record| {
-            let (server, user) = database::end(scope, record)?;
-            Ok(EndedCredential::Postgres(server, user))
+        revocation: |scope, record| {
+            let (server, user) = database::revocation(scope, record)?;
+            Ok(CredentialRevocation::Postgres(server, user))
         },
     },
-    Maker {
+    CredentialIssuer {
         backend: &aws::BACKEND,
         // IAM users have no expiry time.
         renew: |_, _, _| Ok(None),
-        end: |scope, record| aws::end(scope, record).map(EndedCredential::Aws),
+        revocation: |scope, record| aws::revocation(scope, record).map(CredentialRevocation::Aws),
     },
 ];
 
@@ -64,18 +64,22 @@ pub fn renew_credential(
     context: Context<'_>,
     record: &CredentialRecord,
     ttl: Ttl,
-    answers: &Answers,
-) -> Result<(), Refusal> {
-    let question = with_maker(context, record, |maker, scope| {
-        (maker.renew)(scope, record, ttl)
+    calls: &ExternalCalls,
+) -> Result<(), RequestError> {
+    let external_call = with_issuer(context, record, |issuer, scope| {
+        (issuer.renew)(scope, record, ttl)
     })?;
-    let Some(question) = question else {
+    let Some(external_call) = external_call else {
         return Ok(());
     };
-    match answers.ask(question)? {
-        Answer::Postgres(PostgresAnswer::Done) => Ok(()),
-        Answer::Postgres(PostgresAnswer::Refused(problem)) => Err(refused(problem)),
-        Answer::Postgres(PostgresAnswer::Unreachable(problem)) => Err(unreachable(problem)),
+    match calls.call(external_call)? {
+        ExternalResult::Postgres(PostgresOutcome::Done) => Ok(()),
+        ExternalResult::Postgres(PostgresOutcome::Refused(problem)) => {
+            Err(external_rejection(problem))
+        }
+        ExternalResult::Postgres(PostgresOutcome::Unreachable(problem)) => {
+            Err(external_unreachable(problem))
+        }
         _ => Err(UNREACHABLE),
     }
 }
@@ -84,8 +88,13 @@ pub fn renew_credential(
 ///
 /// # Errors
 /// Fails if its mount or connection no longer exists.
-pub fn end_of(context: Context<'_>, record: &CredentialRecord) -> Result<EndedCredential, Refusal> {
-    with_maker(context, record, |maker, scope| (maker.end)(scope, record))
+pub fn credential_revocation(
+    context: Context<'_>,
+    record: &CredentialRecord,
+) -> Result<CredentialRevocation, RequestError> {
+    with_issuer(context, record, |issuer, scope| {
+        (issuer.revocation)(scope, record)
+    })
 }
 
 /// Returns the connections in one page of a mount's records, and the cursor for the next page, if
@@ -97,36 +106,36 @@ pub fn connections(
     context: Context<'_>,
     mount: MountId,
     after: Option<BackendKey>,
-) -> Result<(Vec<PostgresServer>, Option<BackendKey>), Refusal> {
-    let found = at_mount(context, mount, |scope| database::servers(scope, after))?;
+) -> Result<(Vec<PostgresServer>, Option<BackendKey>), RequestError> {
+    let found = with_mount_scope(context, mount, |scope| database::servers(scope, after))?;
     found.unwrap_or_else(|| Ok((Vec::new(), None)))
 }
 
-fn with_maker<T>(
+fn with_issuer<T>(
     context: Context<'_>,
     record: &CredentialRecord,
-    ask: impl FnOnce(&Maker, &Scope<'_>) -> Result<T, Refusal>,
-) -> Result<T, Refusal> {
-    let gone = || Refusal::invalid("the mount that issued the credential no longer exists");
-    let asked = at_mount(context, record.mount, |scope| {
-        let mut makers = MAKERS.iter();
-        let maker = makers.find(|maker| maker.backend.name == scope.mount.backend);
-        ask(maker.ok_or_else(gone)?, scope)
+    f: impl FnOnce(&CredentialIssuer, &Scope<'_>) -> Result<T, RequestError>,
+) -> Result<T, RequestError> {
+    let gone = || RequestError::invalid("the mount that issued the credential no longer exists");
+    let result = with_mount_scope(context, record.mount, |scope| {
+        let mut issuers = ISSUERS.iter();
+        let issuer = issuers.find(|issuer| issuer.backend.name == scope.mount.backend);
+        f(issuer.ok_or_else(gone)?, scope)
     });
-    asked?.ok_or_else(gone)?
+    result?.ok_or_else(gone)?
 }
 
 /// Runs `f` in the scope of the mount with this ID. Returns `None` if the mount no longer exists.
-pub(crate) fn at_mount<T>(
+pub(crate) fn with_mount_scope<T>(
     context: Context<'_>,
     id: MountId,
-    ask: impl FnOnce(&Scope<'_>) -> T,
-) -> Result<Option<T>, Refusal> {
-    let mounts = context.cache.mounts.of(context.view)?;
+    f: impl FnOnce(&Scope<'_>) -> T,
+) -> Result<Option<T>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|mount| mount.id == id);
     Ok(mount.map(|mount| {
-        ask(&Scope {
+        f(&Scope {
             context,
             caller: None,
             mount,
@@ -136,12 +145,14 @@ pub(crate) fn at_mount<T>(
 }
 
 /// Returns the error for a request that an external system rejected.
-pub(crate) fn refused(problem: &str) -> Refusal {
-    let refusal = Refusal::new(ErrorKind::FailedPrecondition, "SYSTEM_REFUSED", "");
-    refusal.saying(format!("the external system rejected the request: {problem}"))
+pub(crate) fn external_rejection(problem: &str) -> RequestError {
+    let refusal = RequestError::new(ErrorKind::FailedPrecondition, "SYSTEM_REFUSED", "");
+    refusal.with_message(format!(
+        "the external system rejected the request: {problem}"
+    ))
 }
 
 /// Returns the error for an unreachable external system.
-pub(crate) fn unreachable(problem: &str) -> Refusal {
-    UNREACHABLE.saying(format!("the external system is unreachable: {problem}"))
+pub(crate) fn external_unreachable(problem: &str) -> RequestError {
+    UNREACHABLE.with_message(format!("the external system is unreachable: {problem}"))
 }

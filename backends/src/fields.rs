@@ -4,8 +4,8 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use tenure_core::{
-    policy::{Parameters, Reading, Value},
-    refusal::Refusal,
+    policy::{Normalization, Parameters, Value},
+    request_error::RequestError,
     types::{Cidrs, Ttl, TtlError, limits::SECRET_DATA_BYTES_MAX},
 };
 
@@ -94,18 +94,18 @@ impl Field {
     }
 
     /// Returns how policies normalize the value, so that all spellings of a value compare equal.
-    pub fn reading(&self) -> Reading {
+    pub fn reading(&self) -> Normalization {
         match self.kind {
             FieldKind::Text
             | FieldKind::Texts
             | FieldKind::Statements
             | FieldKind::Choice(_)
             | FieldKind::Networks
-            | FieldKind::Map => Reading::Text,
-            FieldKind::Number | FieldKind::Numbers => Reading::Number,
-            FieldKind::Bool => Reading::Bool,
-            FieldKind::Duration => Reading::Duration,
-            FieldKind::Object | FieldKind::Objects | FieldKind::Others => Reading::Verbatim,
+            | FieldKind::Map => Normalization::Text,
+            FieldKind::Number | FieldKind::Numbers => Normalization::Number,
+            FieldKind::Bool => Normalization::Bool,
+            FieldKind::Duration => Normalization::Duration,
+            FieldKind::Object | FieldKind::Objects | FieldKind::Others => Normalization::Verbatim,
         }
     }
 
@@ -116,12 +116,12 @@ impl Field {
         )
     }
 
-    fn wrong(&self, problem: impl std::fmt::Display) -> Refusal {
-        Refusal::argument(self.name, problem)
+    fn invalid(&self, problem: impl std::fmt::Display) -> RequestError {
+        RequestError::argument(self.name, problem)
     }
 
     /// Rejects a value of the wrong type.
-    fn check(&self, value: &str) -> Result<(), Refusal> {
+    fn check(&self, value: &str) -> Result<(), RequestError> {
         match self.kind {
             FieldKind::Text | FieldKind::Choice(_) => self.text(value).map(drop),
             FieldKind::Networks => self.networks(value).map(drop),
@@ -140,66 +140,69 @@ impl Field {
         }
     }
 
-    pub(crate) fn text(&self, value: &str) -> Result<String, Refusal> {
-        let text = json::scalar(value).ok_or_else(|| self.wrong("must be a string"))?;
+    pub(crate) fn text(&self, value: &str) -> Result<String, RequestError> {
+        let text = json::scalar(value).ok_or_else(|| self.invalid("must be a string"))?;
         match self.kind {
             FieldKind::Choice(texts) if !text.is_empty() && !texts.contains(&&*text) => {
-                Err(self.wrong(format!("must be one of {}", texts.join(", "))))
+                Err(self.invalid(format!("must be one of {}", texts.join(", "))))
             }
             _ => Ok(text.into_owned()),
         }
     }
 
-    pub(crate) fn networks(&self, value: &str) -> Result<Cidrs, Refusal> {
+    pub(crate) fn networks(&self, value: &str) -> Result<Cidrs, RequestError> {
         let texts = self.texts(value)?;
         let networks = Cidrs::parse(texts.iter().map(String::as_str));
-        networks.map_err(|error| self.wrong(error))
+        networks.map_err(|error| self.invalid(error))
     }
 
     /// Parses an integer. `null` and `""` are 0 rather than unset, so that an empty `cas` value
     /// still requests a check-and-set.
-    pub(crate) fn number(&self, value: &str) -> Result<u64, Refusal> {
-        match is_nothing(value) {
+    pub(crate) fn number(&self, value: &str) -> Result<u64, RequestError> {
+        match is_null_or_empty(value) {
             true => Ok(0),
-            false => self.whole(json::scalar(value).unwrap_or_default().trim()),
+            false => self.parse_integer(json::scalar(value).unwrap_or_default().trim()),
         }
     }
 
-    fn whole(&self, text: &str) -> Result<u64, Refusal> {
+    fn parse_integer(&self, text: &str) -> Result<u64, RequestError> {
         let number = text.parse();
-        number.map_err(|_| self.wrong("must be a non-negative integer"))
+        number.map_err(|_| self.invalid("must be a non-negative integer"))
     }
 
-    pub(crate) fn numbers(&self, value: &str) -> Result<Vec<u64>, Refusal> {
+    pub(crate) fn numbers(&self, value: &str) -> Result<Vec<u64>, RequestError> {
         if let Some(items) = json::items(value) {
             let items = items.into_iter().map(json::scalar);
-            let number = |item: Option<Cow<'_, str>>| self.whole(item.unwrap_or_default().trim());
+            let number =
+                |item: Option<Cow<'_, str>>| self.parse_integer(item.unwrap_or_default().trim());
             return items.map(number).collect();
         }
-        let text = json::scalar(value).ok_or_else(|| self.wrong("must be a list of integers"))?;
-        text.split(',').map(|item| self.whole(item)).collect()
+        let text = json::scalar(value).ok_or_else(|| self.invalid("must be a list of integers"))?;
+        text.split(',')
+            .map(|item| self.parse_integer(item))
+            .collect()
     }
 
     /// Parses a boolean. `null` and `""` are false.
-    pub(crate) fn boolean(&self, value: &str) -> Result<bool, Refusal> {
-        if is_nothing(value) {
+    pub(crate) fn boolean(&self, value: &str) -> Result<bool, RequestError> {
+        if is_null_or_empty(value) {
             return Ok(false);
         }
         let boolean = json::scalar(value).and_then(|text| json::boolean(&text));
-        boolean.ok_or_else(|| self.wrong("must be true or false"))
+        boolean.ok_or_else(|| self.invalid("must be true or false"))
     }
 
     /// Parses a duration. An empty string is zero.
-    pub(crate) fn duration(&self, value: &str) -> Result<Ttl, Refusal> {
+    pub(crate) fn duration(&self, value: &str) -> Result<Ttl, RequestError> {
         let text = json::scalar(value).filter(|text| text != "true" && text != "false");
         match text.as_deref() {
-            None => Err(self.wrong("must be a duration")),
+            None => Err(self.invalid("must be a duration")),
             Some("") => Ok(Ttl::ZERO),
-            Some(text) => text.parse().map_err(|error: TtlError| self.wrong(error)),
+            Some(text) => text.parse().map_err(|error: TtlError| self.invalid(error)),
         }
     }
 
-    pub(crate) fn texts(&self, value: &str) -> Result<Vec<String>, Refusal> {
+    pub(crate) fn texts(&self, value: &str) -> Result<Vec<String>, RequestError> {
         let trimmed = |text: &str| text.trim().to_owned();
         let texts: Option<Vec<_>> = match json::items(value) {
             Some(items) => {
@@ -208,12 +211,12 @@ impl Field {
             }
             None => json::scalar(value).map(|text| text.split(',').map(trimmed).collect()),
         };
-        let mut texts = texts.ok_or_else(|| self.wrong("must be a list of strings"))?;
+        let mut texts = texts.ok_or_else(|| self.invalid("must be a list of strings"))?;
         texts.retain(|text| !text.is_empty());
         Ok(texts)
     }
 
-    pub(crate) fn statements(&self, value: &str) -> Result<Vec<String>, Refusal> {
+    pub(crate) fn statements(&self, value: &str) -> Result<Vec<String>, RequestError> {
         let owned = |text: Option<Cow<'_, str>>| text.map(Cow::into_owned);
         let texts: Option<Vec<_>> = match json::items(value) {
             Some(items) => items
@@ -222,14 +225,17 @@ impl Field {
                 .collect(),
             None => owned(json::scalar(value)).map(|text| vec![text]),
         };
-        let mut texts = texts.ok_or_else(|| self.wrong("must be a list of strings"))?;
+        let mut texts = texts.ok_or_else(|| self.invalid("must be a list of strings"))?;
         texts.retain(|text| !text.trim().is_empty());
         Ok(texts)
     }
 
     /// Parses a map. `None` represents `null`, which removes the entry in a patch. Booleans become
     /// 1 and 0, as in Vault.
-    pub(crate) fn entries(&self, value: &str) -> Result<BTreeMap<String, Option<String>>, Refusal> {
+    pub(crate) fn entries(
+        &self,
+        value: &str,
+    ) -> Result<BTreeMap<String, Option<String>>, RequestError> {
         let Some(entries) = json::inner_object(value) else {
             return self.pairs(value);
         };
@@ -238,7 +244,9 @@ impl Field {
                 "null" => return Ok((name, None)),
                 "true" => "1".into(),
                 "false" => "0".into(),
-                value => json::scalar(value).ok_or_else(|| self.wrong("values must be strings"))?,
+                value => {
+                    json::scalar(value).ok_or_else(|| self.invalid("values must be strings"))?
+                }
             };
             Ok((name, Some(text.into_owned())))
         });
@@ -246,32 +254,32 @@ impl Field {
     }
 
     /// Parses a map in command-line form: `name=value`, or a list of such pairs.
-    fn pairs(&self, value: &str) -> Result<BTreeMap<String, Option<String>>, Refusal> {
-        let wrong = || self.wrong("must be a JSON object or a list of name=value pairs");
-        let texts = self.statements(value).map_err(|_| wrong())?;
+    fn pairs(&self, value: &str) -> Result<BTreeMap<String, Option<String>>, RequestError> {
+        let invalid = || self.invalid("must be a JSON object or a list of name=value pairs");
+        let texts = self.statements(value).map_err(|_| invalid())?;
         let pairs = texts.iter().map(|text| {
-            let (name, value) = text.split_once('=').ok_or_else(wrong)?;
+            let (name, value) = text.split_once('=').ok_or_else(invalid)?;
             Ok((name.to_owned(), Some(value.to_owned())))
         });
         pairs.collect()
     }
 
-    pub(crate) fn object<'v>(&self, value: &'v str) -> Result<&'v str, Refusal> {
+    pub(crate) fn object<'v>(&self, value: &'v str) -> Result<&'v str, RequestError> {
         let is_object = value.starts_with('{');
         is_object
             .then_some(value)
-            .ok_or_else(|| self.wrong("must be an object"))
+            .ok_or_else(|| self.invalid("must be an object"))
     }
 
-    pub(crate) fn objects<'v>(&self, value: &'v str) -> Result<Vec<&'v str>, Refusal> {
+    pub(crate) fn objects<'v>(&self, value: &'v str) -> Result<Vec<&'v str>, RequestError> {
         let items = json::items(value);
         let items = items.filter(|items| items.iter().all(|item| item.starts_with('{')));
-        items.ok_or_else(|| self.wrong("must be a list of objects"))
+        items.ok_or_else(|| self.invalid("must be a list of objects"))
     }
 }
 
 /// Returns whether a value is `null` or an empty string.
-fn is_nothing(value: &str) -> bool {
+fn is_null_or_empty(value: &str) -> bool {
     value == "null" || value == "\"\""
 }
 
@@ -290,14 +298,14 @@ pub(crate) struct Body<'a> {
 
 impl<'a> Body<'a> {
     /// Parses a request body. An empty body is an empty object.
-    pub fn read(data: &'a [u8]) -> Result<Self, Refusal> {
-        let wrong = |problem| Refusal::argument("data", problem);
+    pub fn read(data: &'a [u8]) -> Result<Self, RequestError> {
+        let invalid = |problem| RequestError::argument("data", problem);
         if data.len() > SECRET_DATA_BYTES_MAX {
             return Err(too_large());
         }
         let text = match data {
             [] => "{}",
-            data => std::str::from_utf8(data).map_err(|_| wrong("must be valid UTF-8"))?,
+            data => std::str::from_utf8(data).map_err(|_| invalid("must be valid UTF-8"))?,
         };
         // Reject any body that policies cannot parse, because it would bypass their parameter
         // constraints.
@@ -307,11 +315,11 @@ impl<'a> Body<'a> {
                 text: text.trim(),
                 fields,
             }),
-            Ok(None) => Err(wrong("must be a JSON object")),
-            Err(JsonError::Broken) => Err(wrong("must be valid JSON")),
-            Err(JsonError::Unreadable) => Err(wrong("contains an invalid number or string")),
-            Err(JsonError::Beyond("levels", _)) => Err(wrong("nested too deeply")),
-            Err(JsonError::Beyond(..)) => Err(wrong("too many values")),
+            Ok(None) => Err(invalid("must be a JSON object")),
+            Err(JsonError::Malformed) => Err(invalid("must be valid JSON")),
+            Err(JsonError::InvalidValue) => Err(invalid("contains an invalid number or string")),
+            Err(JsonError::LimitExceeded("levels", _)) => Err(invalid("nested too deeply")),
+            Err(JsonError::LimitExceeded(..)) => Err(invalid("too many values")),
         }
     }
 
@@ -333,25 +341,28 @@ impl<'a> Body<'a> {
     /// Returns a copy with only the given fields.
     pub fn only(&self, fields: &[Field]) -> Self {
         let is_wanted = |name: &str| fields.iter().any(|field| field.name == name);
-        let mut kept = self.fields.clone();
-        kept.retain(|name, _| is_wanted(name));
+        let mut selected = self.fields.clone();
+        selected.retain(|name, _| is_wanted(name));
         Self {
             text: self.text,
-            fields: kept,
+            fields: selected,
         }
     }
 
     /// Rejects values of the wrong type and missing required fields.
-    pub fn check(&self, declared: &[Field]) -> Result<(), Refusal> {
+    pub fn check(&self, declared: &[Field]) -> Result<(), RequestError> {
         for field in declared {
             match self.value(field).filter(|value| *value != "null") {
                 Some(value) => field.check(value)?,
                 None if !field.required => {}
                 None if field.kind != FieldKind::Others => {
-                    return Err(field.wrong("this field is required"));
+                    return Err(field.invalid("this field is required"));
                 }
                 None if self.fields.is_empty() => {
-                    return Err(Refusal::argument("data", "a secret must have at least one field"));
+                    return Err(RequestError::argument(
+                        "data",
+                        "a secret must have at least one field",
+                    ));
                 }
                 None => {}
             }
@@ -369,25 +380,27 @@ pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'
     let Some(text) = text.filter(|text| !text.is_empty()) else {
         return Parameters::default();
     };
-    let mut taken = Parameters::default();
+    let mut parameters = Parameters::default();
     let read = Reader::read(text, DATA_BOUNDS, |reader| {
         reader.object(|reader, name| {
             let value = reader.value()?;
             match declared.iter().find(|field| field.name == name) {
-                Some(field) => taken.take(name, meant(field, value), field.reading()),
-                None => taken.push(name, value),
+                Some(field) => {
+                    parameters.push_normalized(name, expand_list(field, value), field.reading())
+                }
+                None => parameters.push(name, value),
             }
             Ok(())
         })
     });
     match (read, json::read_parameters(text)) {
-        (Ok(()), Some(sent)) => taken.spelled(Some(sent)),
+        (Ok(()), Some(sent)) => parameters.with_raw(Some(sent)),
         _ => Parameters::default(),
     }
 }
 
 /// Expands a comma-separated string into a list, for list fields.
-fn meant<'v>(field: &Field, value: Value<'v>) -> Value<'v> {
+fn expand_list<'v>(field: &Field, value: Value<'v>) -> Value<'v> {
     match &value {
         Value::Text(text) if field.is_list() && text.contains(',') => {
             let items = text.split(',').map(|item| item.trim().to_owned());
@@ -404,15 +417,15 @@ mod tests {
     use super::*;
 
     /// Returns the parsed value or the error, as a string.
-    fn read<T: Debug>(kind: FieldKind, read: impl Fn(&Field) -> Result<T, Refusal>) -> String {
+    fn read<T: Debug>(kind: FieldKind, read: impl Fn(&Field) -> Result<T, RequestError>) -> String {
         match read(&Field::new("f", kind, "")) {
             Ok(value) => format!("{value:?}"),
-            Err(refusal) => refusal.to_string(),
+            Err(error) => error.to_string(),
         }
     }
 
     #[test]
-    fn values_are_read_with_lenience() {
+    fn values_are_coerced_leniently() {
         for (kind, value, expected) in [
             (FieldKind::Text, r#""a\u0062""#, r#""ab""#),
             (FieldKind::Text, "1.50", r#""1.50""#),
@@ -438,10 +451,18 @@ mod tests {
             (FieldKind::Texts, "{}", "f: must be a list of strings"),
             (FieldKind::Statements, r#""a, b""#, r#"["a, b"]"#),
             (FieldKind::Statements, r#"["a, b", ""]"#, r#"["a, b"]"#),
-            (FieldKind::Statements, "[{}]", "f: must be a list of strings"),
+            (
+                FieldKind::Statements,
+                "[{}]",
+                "f: must be a list of strings",
+            ),
             (FieldKind::Choice(&["a", "b"]), r#""b""#, r#""b""#),
             (FieldKind::Choice(&["a", "b"]), r#""""#, r#""""#),
-            (FieldKind::Choice(&["a", "b"]), r#""c""#, "f: must be one of a, b"),
+            (
+                FieldKind::Choice(&["a", "b"]),
+                r#""c""#,
+                "f: must be one of a, b",
+            ),
             (
                 FieldKind::Networks,
                 r#""10.1.2.3/8, ::1""#,
@@ -460,13 +481,17 @@ mod tests {
                 r#"[{"a": 1}, {}]"#,
                 r#"["{\"a\": 1}", "{}"]"#,
             ),
-            (FieldKind::Objects, "[{}, 1]", "f: must be a list of objects"),
+            (
+                FieldKind::Objects,
+                "[{}, 1]",
+                "f: must be a list of objects",
+            ),
         ] {
-            let shown = match kind {
+            let actual = match kind {
                 FieldKind::Text | FieldKind::Choice(_) => read(kind, |field| field.text(value)),
                 FieldKind::Networks => {
                     let networks = Field::new("f", kind, "").networks(value);
-                    networks.map_or_else(|refusal| refusal.to_string(), |all| all.to_string())
+                    networks.map_or_else(|error| error.to_string(), |all| all.to_string())
                 }
                 FieldKind::Number => read(kind, |field| field.number(value)),
                 FieldKind::Numbers => read(kind, |field| field.numbers(value)),
@@ -485,12 +510,12 @@ mod tests {
                     read(kind, |field| field.object(value).map(str::to_owned))
                 }
             };
-            assert_eq!(shown, expected, "{kind:?} {value}");
+            assert_eq!(actual, expected, "{kind:?} {value}");
         }
     }
 
     #[test]
-    fn durations_may_be_below_zero_where_that_means_something() {
+    fn negative_durations_are_detected() {
         for (value, expected, negative) in [
             ("90", "90", false),
             (r#""1h30m""#, "5400", false),

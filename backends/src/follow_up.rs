@@ -4,22 +4,22 @@
 use tenure_core::{
     barrier::NameChain,
     dedupe::PendingRequest,
-    lease::credential::EndOf,
+    lease::credential::RevocationTarget,
     state::ConnectionKey,
     types::{MountId, UnixMillis},
 };
 
 use crate::{
-    aws::AwsMaking,
+    aws::AwsCredentialSteps,
     postgres::{PostgresCall, PostgresServer},
 };
 
 /// Work that follows a commit. Does not implement `Debug` because it may hold secrets.
 pub enum FollowUp {
     /// Creates a credential.
-    Issue(Box<Issue>),
+    Issue(Box<PendingCredential>),
     /// Waits for the revocation of the credentials whose leases the transaction revoked.
-    End(End),
+    Revoke(AwaitedRevocation),
     /// Rotates a password.
     Rotate(Box<Rotation>),
     /// Closes a connection's sessions. They are reopened on demand.
@@ -29,51 +29,51 @@ pub enum FollowUp {
 }
 
 /// A credential to create.
-pub struct Issue {
+pub struct PendingCredential {
     /// The key of its lease.
     pub lease: NameChain,
     /// When the lease was created.
-    pub began: UnixMillis,
+    pub started_at: UnixMillis,
     /// The external call that creates the credential.
-    pub making: Making,
+    pub create: CreateCredential,
     /// Identifies the idempotency record for the response, if the request has a request ID.
     pub request: Option<PendingRequest>,
 }
 
 /// The external call that creates a credential. Does not implement `Debug` because it holds
 /// secrets.
-pub enum Making {
+pub enum CreateCredential {
     /// A call to a PostgreSQL server.
     Postgres(PostgresCall),
     /// A sequence of AWS actions.
-    Aws(AwsMaking),
+    Aws(AwsCredentialSteps),
 }
 
-impl Making {
+impl CreateCredential {
     /// Returns whether the external system generates the secret, which is then unknown until the
     /// credential exists.
-    pub fn is_drawn_there(&self) -> bool {
+    pub fn generates_secret_externally(&self) -> bool {
         matches!(self, Self::Aws(_))
     }
 }
 
-impl From<PostgresCall> for Making {
+impl From<PostgresCall> for CreateCredential {
     fn from(call: PostgresCall) -> Self {
         Self::Postgres(call)
     }
 }
 
-impl From<AwsMaking> for Making {
-    fn from(making: AwsMaking) -> Self {
-        Self::Aws(making)
+impl From<AwsCredentialSteps> for CreateCredential {
+    fn from(create: AwsCredentialSteps) -> Self {
+        Self::Aws(create)
     }
 }
 
 /// Credentials that must be revoked before the response is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct End {
+pub struct AwaitedRevocation {
     /// Selects the credentials.
-    pub of: EndOf,
+    pub credentials: RevocationTarget,
     /// Whether to abandon credentials that the external system refuses to revoke.
     pub force: bool,
 }
@@ -82,20 +82,20 @@ pub struct End {
 /// is known which is in effect. Does not implement `Debug` because it holds secrets.
 pub struct Rotation {
     /// The connection or static role whose password is rotated.
-    pub of: PasswordOf,
+    pub owner: PasswordOwner,
     /// When the new password was stored.
-    pub began: UnixMillis,
+    pub started_at: UnixMillis,
     /// The call that sets the new password. A call that only logs in determines the outcome of an
     /// earlier attempt.
     pub call: PostgresCall,
     /// Logins with the old and the new password, if only a login can show which is in effect.
-    pub proofs: Option<Proofs>,
+    pub probes: Option<PasswordProbes>,
     /// Identifies the idempotency record for the response, if the request has a request ID.
     pub request: Option<PendingRequest>,
 }
 
 /// The settings for logging in to one server with the old and the new password.
-pub struct Proofs {
+pub struct PasswordProbes {
     /// Uses the old password.
     pub old: PostgresServer,
     /// Uses the new password.
@@ -104,7 +104,7 @@ pub struct Proofs {
 
 /// Identifies the connection or static role whose password is rotated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PasswordOf {
+pub struct PasswordOwner {
     /// The mount's ID.
     pub mount: MountId,
     /// True for a connection's root password, false for a static role's.
@@ -121,11 +121,11 @@ pub enum RotationOutcome {
     /// The old password is in effect.
     Unchanged,
     /// The external system set the new password, but no login has verified it yet.
-    Unproven,
+    Unverified,
     /// This attempt changed nothing, but an earlier one may have.
     Untouched,
     /// Either password may be in effect, and no attempt is in progress.
-    Doubtful,
+    Unknown,
     /// Either password may be in effect, and the attempt may still be applied.
     Pending,
 }

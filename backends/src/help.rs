@@ -55,7 +55,7 @@ impl Backend {
         wrap(&mut out, "", about);
         for path in self.paths() {
             let _ = write!(out, "\n    {path}\n");
-            for endpoint in self.at(path) {
+            for endpoint in self.endpoints_at(path) {
                 let text = format!("{}: {}", endpoint.verb.name(), endpoint.help);
                 wrap(&mut out, "        ", &text);
             }
@@ -66,15 +66,15 @@ impl Backend {
     /// Returns the operations and parameters of a path relative to the mount, or `None` if no
     /// endpoint matches.
     pub fn path_help_text(&self, path: &str) -> Option<String> {
-        let below: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
-        let (pattern, _) = self.pattern(&below)?;
+        let segments: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
+        let (pattern, _) = self.pattern(&segments)?;
         let mut out = format!("Request:        {path}\nMatching Route: {pattern}\n\n");
-        for endpoint in self.at(pattern) {
+        for endpoint in self.endpoints_at(pattern) {
             let text = format!("{}: {}", endpoint.verb.name(), endpoint.help);
             wrap(&mut out, "", &text);
         }
         let mut fields: Vec<_> = self
-            .at(pattern)
+            .endpoints_at(pattern)
             .flat_map(|endpoint| endpoint.fields)
             .collect();
         fields.sort_by_key(|field| field.name);
@@ -106,7 +106,7 @@ impl Backend {
     }
 
     /// Returns the endpoints with this pattern.
-    pub fn at(&self, pattern: &str) -> impl Iterator<Item = &'static Endpoint> {
+    pub fn endpoints_at(&self, pattern: &str) -> impl Iterator<Item = &'static Endpoint> {
         let endpoints = self.endpoints.iter();
         endpoints.filter(move |endpoint| endpoint.path == pattern)
     }
@@ -138,7 +138,7 @@ mod tests {
     use crate::secrets::kv::V2;
 
     #[test]
-    fn a_backend_tells_its_paths() {
+    fn backend_help_lists_paths() {
         let text = V2.help_text();
         assert!(
             text.starts_with("## DESCRIPTION\n\nStores secrets"),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_tells_what_it_takes() {
+    fn path_help_lists_parameters() {
         let text = V2.path_help_text("data/a/b").unwrap();
         let begin =
             "Request:        data/a/b\nMatching Route: data/{path...}\n\nread: Read a version";

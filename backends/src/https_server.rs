@@ -1,6 +1,6 @@
 //! Validates the URL and CA certificates of an external HTTPS server in a backend's configuration.
 
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
 use crate::fields::Field;
 
@@ -10,18 +10,18 @@ const SCHEME: &str = "https://";
 ///
 /// # Errors
 /// Fails if `text` is neither a host nor an HTTPS URL without a query.
-pub fn url(field: &Field, text: &str) -> Result<String, Refusal> {
-    let wrong = |problem| Err(Refusal::argument(field.name, problem));
+pub fn url(field: &Field, text: &str) -> Result<String, RequestError> {
+    let invalid = |problem| Err(RequestError::argument(field.name, problem));
     let rest = match text.split_once("://") {
         None => text,
         Some(("https", rest)) => rest,
-        Some(_) => return wrong("must start with https://"),
+        Some(_) => return invalid("must start with https://"),
     };
     let rest = rest.trim_end_matches('/');
-    let at = rest.split('/').next().unwrap_or_default();
-    let (host, port) = match at.strip_prefix('[') {
-        Some(at) => at.split_once(']').unwrap_or_default(),
-        None => at.split_at(at.find(':').unwrap_or(at.len())),
+    let authority = rest.split('/').next().unwrap_or_default();
+    let (host, port) = match authority.strip_prefix('[') {
+        Some(authority) => authority.split_once(']').unwrap_or_default(),
+        None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
     };
     let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
     let number = port.strip_prefix(':').map(str::parse::<u16>);
@@ -31,7 +31,7 @@ pub fn url(field: &Field, text: &str) -> Result<String, Refusal> {
         .all(|c| c.is_ascii_graphic() && !"?#\\\"<>^`{|}".contains(c));
     match !host.is_empty() && host.chars().all(is_host) && has_port && has_path {
         true => Ok(format!("{SCHEME}{rest}")),
-        false => wrong("must be a host or a URL without a query"),
+        false => invalid("must be a host or a URL without a query"),
     }
 }
 
@@ -39,10 +39,13 @@ pub fn url(field: &Field, text: &str) -> Result<String, Refusal> {
 ///
 /// # Errors
 /// Fails if `text` contains no certificate, for example because it is a file name.
-pub fn authorities(field: &Field, text: String) -> Result<String, Refusal> {
+pub fn ca_certificates(field: &Field, text: String) -> Result<String, RequestError> {
     match text.is_empty() || text.contains("-----BEGIN CERTIFICATE-----") {
         true => Ok(text),
-        false => Err(Refusal::argument(field.name, "must contain a PEM-encoded certificate")),
+        false => Err(RequestError::argument(
+            field.name,
+            "must contain a PEM-encoded certificate",
+        )),
     }
 }
 
@@ -52,9 +55,9 @@ mod tests {
     use crate::fields::FieldKind;
 
     #[test]
-    fn a_server_is_named_by_its_url() {
+    fn server_url_is_validated_and_normalized() {
         let field = Field::new("host", FieldKind::Text, "");
-        for (text, wanted) in [
+        for (text, expected) in [
             ("10.0.0.1:6443", Some("https://10.0.0.1:6443")),
             ("https://[::1]:6443/", Some("https://[::1]:6443")),
             (
@@ -76,8 +79,8 @@ mod tests {
             ("host/a\r\nb", None),
             ("", None),
         ] {
-            assert_eq!(url(&field, text).ok().as_deref(), wanted, "{text:?}");
+            assert_eq!(url(&field, text).ok().as_deref(), expected, "{text:?}");
         }
-        assert!(authorities(&field, "/etc/ca.crt".into()).is_err());
+        assert!(ca_certificates(&field, "/etc/ca.crt".into()).is_err());
     }
 }

@@ -10,24 +10,24 @@ pub mod aws;
 mod aws_unsupported;
 pub mod backend;
 mod credentials;
-mod ending;
+mod expiring;
+pub mod external_call;
 pub mod fields;
 pub mod follow_up;
 mod help;
 pub mod https_server;
 pub mod identity;
+pub mod intent;
 pub mod json;
 pub mod limits;
 mod locked_users;
 mod lockout;
 mod mountable;
 mod name_template;
-pub mod note;
 mod password_policy;
 mod pattern;
 mod periodic;
 pub mod postgres;
-pub mod question;
 mod records;
 mod refusals;
 mod request;
@@ -42,9 +42,9 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use audit::{AuditedFields, Shown};
-pub use backend::{Backend, Caller, Endpoint, Kind, Login, Logins, Reply, Verb};
-pub use credentials::{EndedCredential, connections, end_of, renew_credential};
+pub use audit::{AuditVisibility, AuditedFields};
+pub use backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb};
+pub use credentials::{CredentialRevocation, connections, credential_revocation, renew_credential};
 pub use locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user};
 pub use lockout::{FailedLogins, LoginAttempt, lock};
 pub use mountable::check_mount;
@@ -54,7 +54,7 @@ pub use request::{Page, Request, Scope};
 pub use rotation::{
     DuePasswords, begin_rotation, due_passwords, finish_rotation, mounts_with_passwords,
 };
-pub use route::{Planned, Target, judge_login};
+pub use route::{Planned, Target, renew_login};
 
 /// All backends. Register a new backend here.
 pub static ALL: &[&Backend] = &[

@@ -29,7 +29,7 @@ pub const TOTP_KEY_BYTES_MAX: usize = 512;
 /// Maximum length of a TOTP key's issuer or account name.
 pub const TOTP_NAME_BYTES_MAX: usize = 512;
 /// Maximum width and height of a TOTP key's QR code.
-pub const TOTP_PICTURE_PIXELS_MAX: u32 = 2_048;
+pub const TOTP_QR_PIXELS_MAX: u32 = 2_048;
 
 /// Maximum length of a database user name. PostgreSQL silently truncates longer names.
 pub const DATABASE_USER_BYTES_MAX: usize = 63;
@@ -40,7 +40,7 @@ pub const TEMPLATE_UUIDS_MAX: usize = 4;
 /// Maximum length of a username template, and of any intermediate string that it produces.
 pub const TEMPLATE_BYTES_MAX: usize = 2 << 10;
 /// Maximum total number of loop iterations in a template.
-pub const TEMPLATE_TURNS_MAX: u64 = 64;
+pub const TEMPLATE_ITERATIONS_MAX: u64 = 64;
 /// Default number of retries of an AWS call.
 pub const AWS_RETRIES_DEFAULT: u32 = 3;
 /// Maximum configurable number of retries. A request does not wait long enough for more.
@@ -67,7 +67,7 @@ pub const PASSWORD_CHARSET_MAX: usize = 255;
 /// them.
 pub const PASSWORD_RULES_MAX: usize = 32;
 /// Number of fully random candidates to try before generating the required characters first.
-pub const PASSWORD_DRAWS_MAX: usize = 64;
+pub const PASSWORD_ATTEMPTS_MAX: usize = 64;
 /// Minimum rotation period of a static role. Matches OpenBao.
 pub const STATIC_ROLE_PERIOD_SECONDS_MIN: u64 = 5;
 /// Initial backoff after a failed password rotation. It doubles after each failure.
@@ -92,9 +92,9 @@ pub const BATCH_ITEMS_MAX: usize = 5_000;
 /// Maximum estimated CPU time of the key operations in one request.
 pub const KEY_USE_US_MAX: u64 = 2_000_000;
 /// Maximum CPU time of one chunk of a batch. Other requests can run between chunks.
-pub const KEY_USE_AT_A_TIME_US_MAX: u64 = 50_000;
+pub const KEY_USE_CHUNK_US_MAX: u64 = 50_000;
 /// Work up to this CPU time runs inline, because using the compute pool would cost more.
-pub const KEY_USE_AT_ONCE_US_MAX: u64 = 500;
+pub const KEY_USE_INLINE_US_MAX: u64 = 500;
 /// Maximum number of random bytes in a response. Matches OpenBao.
 pub const RANDOM_BYTES_MAX: u64 = 128 << 10;
 /// Allowed sizes of an HMAC key. Matches OpenBao.
@@ -106,7 +106,7 @@ pub const KUBERNETES_KEYS_MAX: usize = 16;
 /// about 2 KiB.
 pub const CLUSTER_KEY_BYTES_MAX: usize = 4 * 1_024;
 /// Maximum clock skew between a token's issuer and this cluster.
-pub const CLOCKS_APART_SECONDS_MAX: u64 = 60;
+pub const CLOCK_SKEW_SECONDS_MAX: u64 = 60;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.
 pub const GITHUB_PAGE_ROWS: usize = 50;
 /// Maximum number of pages fetched for a user's organizations, and for their teams.

@@ -3,16 +3,16 @@
 
 use tenure_core::{
     policy::Operation,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendRows, MountRecord, Table, Txn, key_of, range_of, successor},
     token::{Action, Permit, RequiredAccess},
     types::{Path, limits::PAGE_ROWS_MAX},
 };
 
 use crate::{
-    backend::Logins,
-    lockout::{Failures, Rules},
-    question::Answers,
+    backend::LoginSupport,
+    external_call::ExternalCalls,
+    lockout::{Failures, LockoutRules},
     records::{Record, decode},
     request::Page,
 };
@@ -37,11 +37,11 @@ impl ManageLockedUsers {
     ///
     /// # Errors
     /// Fails if the accessor and name do not form a valid path.
-    pub fn unlock(mount_accessor: &str, name: &str) -> Result<Self, Refusal> {
+    pub fn unlock(mount_accessor: &str, name: &str) -> Result<Self, RequestError> {
         let path = format!("sys/locked-users/{mount_accessor}/unlock/{name}");
         let path = Path::parse_logical(&path);
         Ok(Self::Unlock {
-            path: path.map_err(|error| Refusal::argument("alias_identifier", error))?,
+            path: path.map_err(|error| RequestError::argument("alias_identifier", error))?,
             mount_accessor: mount_accessor.to_owned(),
             name: name.to_owned(),
         })
@@ -76,43 +76,43 @@ pub fn locked_users(
     permit: &Permit<'_, ManageLockedUsers>,
     mount_accessor: Option<&str>,
     page: Page<'_>,
-) -> Result<(Vec<LockedUser>, String), Refusal> {
+) -> Result<(Vec<LockedUser>, String), RequestError> {
     let context = permit.context();
     let after = page.start(BackendRows::read_key)?;
-    let mounts = context.cache.mounts.of(context.view)?;
-    let is_asked = |mount: &&MountRecord| {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let is_selected = |mount: &&MountRecord| {
         mount_accessor.is_none_or(|accessor| mount.accessor == accessor)
             && after.is_none_or(|after| after.mount <= mount.id)
     };
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mut mounts: Vec<_> = mounts.filter(is_asked).collect();
+    let mut mounts: Vec<_> = mounts.filter(is_selected).collect();
     mounts.sort_by_key(|mount| mount.id);
 
     let mut users = Vec::new();
-    let mut room = page.limit.clamp(1, PAGE_ROWS_MAX);
+    let mut remaining = page.limit.clamp(1, PAGE_ROWS_MAX);
     for mount in mounts {
         let prefix = [mount.id.as_bytes().as_slice(), &[Failures::KIND]].concat();
         let (mut start, end) = range_of::<BackendRows>(&prefix);
         if let Some(after) = after.filter(|after| after.mount == mount.id) {
             start = successor(&key_of::<BackendRows>(&after));
         }
-        let rules = Rules::of(mount);
+        let rules = LockoutRules::for_mount(mount);
         loop {
-            let rows = (context.view).scan::<BackendRows>((start, end.clone()), room)?;
+            let rows = (context.view).scan::<BackendRows>((start, end.clone()), remaining)?;
             let Some(last) = rows.last().map(|row| row.key) else {
                 break;
             };
-            room = room.saturating_sub(rows.len());
+            remaining = remaining.saturating_sub(rows.len());
             for row in rows {
                 let failures: Failures = decode(&row.value)?;
-                if rules.is_some_and(|rules| failures.lock(&rules, context.now)) {
+                if rules.is_some_and(|rules| failures.is_locked(&rules, context.now)) {
                     users.push(LockedUser {
                         mount_accessor: mount.accessor.clone(),
                         name: row.value.name,
                     });
                 }
             }
-            if room == 0 {
+            if remaining == 0 {
                 let mut token = Vec::new();
                 BackendRows::write_key(&last, &mut token);
                 return Ok((users, hex::encode(token)));
@@ -130,8 +130,8 @@ pub fn locked_users(
 /// Fails if the state cannot be read.
 pub fn unlock_user(
     permit: &Permit<'_, ManageLockedUsers>,
-    answers: &Answers,
-) -> Result<Txn, Refusal> {
+    calls: &ExternalCalls,
+) -> Result<Txn, RequestError> {
     let (context, mut txn) = (permit.context(), Txn::default());
     let ManageLockedUsers::Unlock {
         mount_accessor,
@@ -141,11 +141,13 @@ pub fn unlock_user(
     else {
         return Ok(txn);
     };
-    let mounts = context.cache.mounts.of(context.view)?;
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|mount| mount.accessor == *mount_accessor);
-    if let Some((mount, logins)) = mount.and_then(|mount| Some((mount, Logins::of(mount)?))) {
-        answers.unlock(context, mount.id, &logins.spell(name), &mut txn);
+    if let Some((mount, logins)) =
+        mount.and_then(|mount| Some((mount, LoginSupport::for_mount(mount)?)))
+    {
+        calls.unlock(context, mount.id, &logins.normalize_name(name), &mut txn);
     }
     Ok(txn)
 }
@@ -154,7 +156,7 @@ pub fn unlock_user(
 mod tests {
     use serde_json::json;
     use tenure_core::{
-        mount::{self, Change, LockoutChange, ManageMounts},
+        mount::{self, LockoutChange, ManageMounts, MountChange},
         state::Mounts,
         token::{Plan, authorize, identify},
         types::Ttl,
@@ -163,48 +165,48 @@ mod tests {
     use super::*;
     use crate::{auth::userpass, limits::LOGIN_FAILURES_MAX, testing::TestCluster};
 
-    fn world(seed: u64) -> TestCluster {
-        let mut world = TestCluster::new(seed);
+    fn cluster(seed: u64) -> TestCluster {
+        let mut cluster = TestCluster::new(seed);
         for at in ["auth/one", "auth/two"] {
-            world.mount(at, &userpass::BACKEND);
+            cluster.mount(at, &userpass::BACKEND);
             for name in ["ann", "bob", "cid"] {
                 let user = json!({"password": "pw"});
-                world.write(&format!("{at}/users/{name}"), user).unwrap();
+                cluster.write(&format!("{at}/users/{name}"), user).unwrap();
             }
         }
-        world
+        cluster
     }
 
-    fn accessor(world: &TestCluster, at: usize) -> String {
-        world.rows::<Mounts>()[0].value[at].accessor.clone()
+    fn accessor(cluster: &TestCluster, at: usize) -> String {
+        cluster.rows::<Mounts>()[0].value[at].accessor.clone()
     }
 
-    fn fail(world: &mut TestCluster, path: &str, times: u32) {
+    fn fail(cluster: &mut TestCluster, path: &str, times: u32) {
         for _ in 0..times {
-            let refused = world.log_in(path, json!({"password": "no"}));
-            assert_eq!(refused.err().unwrap().reason, "WRONG_CREDENTIALS");
+            let result = cluster.log_in(path, json!({"password": "no"}));
+            assert_eq!(result.err().unwrap().reason, "WRONG_CREDENTIALS");
         }
     }
 
-    fn can_log_in(world: &mut TestCluster, path: &str) -> bool {
-        world.log_in(path, json!({"password": "pw"})).is_ok()
+    fn can_log_in(cluster: &mut TestCluster, path: &str) -> bool {
+        cluster.log_in(path, json!({"password": "pw"})).is_ok()
     }
 
     /// Returns the locked users from all pages, using pages of size `limit`.
     fn locked(
-        world: &mut TestCluster,
+        cluster: &mut TestCluster,
         accessor: Option<&str>,
         limit: usize,
     ) -> Vec<(String, String)> {
-        let (root, mut found, mut after) = (world.root.clone(), Vec::new(), String::new());
+        let (root, mut found, mut after) = (cluster.root.clone(), Vec::new(), String::new());
         loop {
-            let page = world.commit(|context, _| {
+            let page = cluster.commit(|context, _| {
                 let caller = identify(context, &root)?;
                 let permit = authorize(context, &caller, ManageLockedUsers::List)?;
                 let after = &after;
                 let response = locked_users(&permit, accessor, Page { after, limit })?;
                 let txn = Txn::default();
-                Ok::<_, Refusal>(Plan { txn, response })
+                Ok::<_, RequestError>(Plan { txn, response })
             });
             let (users, next) = page.unwrap();
             assert!(users.len() <= limit);
@@ -218,20 +220,20 @@ mod tests {
         }
     }
 
-    fn unlock(world: &mut TestCluster, accessor: &str, name: &str) {
-        let root = world.root.clone();
-        let done = world.answering(|context, _, answers| {
+    fn unlock(cluster: &mut TestCluster, accessor: &str, name: &str) {
+        let root = cluster.root.clone();
+        let done = cluster.execute(|context, _, calls| {
             let caller = identify(context, &root)?;
             let action = ManageLockedUsers::unlock(accessor, name)?;
-            let txn = unlock_user(&authorize(context, &caller, action)?, answers)?;
+            let txn = unlock_user(&authorize(context, &caller, action)?, calls)?;
             Ok(Plan { txn, response: () })
         });
         done.unwrap();
     }
 
     #[test]
-    fn those_who_are_locked_are_listed_and_unlocked() {
-        let mut world = world(1);
+    fn locked_users_are_listed_and_unlocked() {
+        let mut world = cluster(1);
         let (one, two) = (accessor(&world, 0), accessor(&world, 1));
         assert!(locked(&mut world, None, 1).is_empty());
         for path in ["one/login/Ann", "one/login/bob", "two/login/cid"] {
@@ -245,8 +247,8 @@ mod tests {
         for limit in 1..5 {
             assert_eq!(locked(&mut world, None, limit), all);
         }
-        let of_two = locked(&mut world, Some(&two), 1);
-        assert_eq!(of_two, [user(&two, "cid")]);
+        let in_second_mount = locked(&mut world, Some(&two), 1);
+        assert_eq!(in_second_mount, [user(&two, "cid")]);
         assert!(locked(&mut world, Some("other"), 1).is_empty());
 
         // Unlocking is case-insensitive, like login, and succeeds for unknown users and mounts.
@@ -269,17 +271,17 @@ mod tests {
     }
 
     #[test]
-    fn an_auth_method_locks_as_it_is_tuned() {
-        let mut world = world(2);
+    fn lockout_follows_mount_tuning() {
+        let mut world = cluster(2);
         let one = accessor(&world, 0);
         let tune = |world: &mut TestCluster, change: LockoutChange| {
             let (root, at) = (world.root.clone(), Path::parse("auth/one").unwrap());
             let tuned = world.commit(|context, random| {
                 let caller = identify(context, &root)?;
                 let permit = authorize(context, &caller, ManageMounts::Tune(at.clone()))?;
-                let change = Change {
+                let change = MountChange {
                     user_lockout: Some(change),
-                    ..Change::default()
+                    ..MountChange::default()
                 };
                 mount::tune(&permit, &at, change, random)
             });
@@ -305,12 +307,12 @@ mod tests {
         fail(&mut world, "auth/one/login/ann", 9);
         tune(&mut world, disabled(false));
         assert_eq!(locked(&mut world, None, 9), [(one, "ann".to_owned())]);
-        world.pass(60);
+        world.advance_seconds(60);
         assert!(locked(&mut world, None, 9).is_empty());
         // The failure count outlasts the lock, so one more failure locks the name again.
         fail(&mut world, "auth/one/login/ann", 1);
         assert!(!can_log_in(&mut world, "auth/one/login/ann"));
-        world.pass(60);
+        world.advance_seconds(60);
         assert!(can_log_in(&mut world, "auth/one/login/ann"));
     }
 }

@@ -20,15 +20,15 @@ use std::{
 use tenure_core::{
     barrier::NameHash,
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendKey, BackendRows, MountRecord, Txn},
     token::{Context, ErrorKind, TokenError},
     types::{MountId, Ttl, UnixMillis},
 };
 
 use crate::{
+    external_call::ExternalCalls,
     limits::{FAILED_LOGIN_NAMES_MAX, LOGIN_FAILURES_MAX, LOGIN_LOCK_SECONDS},
-    question::Answers,
     records::{self, Record},
     request::Request,
 };
@@ -42,7 +42,7 @@ const LOCK: Ttl = match Ttl::from_seconds(LOGIN_LOCK_SECONDS) {
     Err(_) => Ttl::ZERO,
 };
 
-const LOCKED: Refusal = Refusal::new(
+const LOCKED: RequestError = RequestError::new(
     ErrorKind::PermissionDenied,
     "PERMISSION_DENIED",
     "permission denied: the user is temporarily locked out after too many failed logins",
@@ -50,15 +50,15 @@ const LOCKED: Refusal = Refusal::new(
 
 /// The lockout settings of an auth method.
 #[derive(Clone, Copy)]
-pub(crate) struct Rules {
+pub(crate) struct LockoutRules {
     threshold: u32,
     lock: Ttl,
     reset: Ttl,
 }
 
-impl Rules {
+impl LockoutRules {
     /// Returns the mount's settings, or `None` if lockout is disabled.
-    pub fn of(mount: &MountRecord) -> Option<Self> {
+    pub fn for_mount(mount: &MountRecord) -> Option<Self> {
         let lockout = mount.user_lockout.unwrap_or_default();
         (!lockout.disabled).then(|| Self {
             threshold: lockout
@@ -87,12 +87,12 @@ impl Record for Failures {
 
 impl Failures {
     /// Returns whether these failures lock the name at `now`.
-    pub fn lock(&self, rules: &Rules, now: UnixMillis) -> bool {
+    pub fn is_locked(&self, rules: &LockoutRules, now: UnixMillis) -> bool {
         self.count >= rules.threshold && now < self.last().saturating_add(rules.lock)
     }
 
     /// Returns the count that a new failure adds to, which is 0 after the counter reset time.
-    fn remembered(&self, rules: &Rules, now: UnixMillis) -> u32 {
+    fn current_count(&self, rules: &LockoutRules, now: UnixMillis) -> u32 {
         match now < self.last().saturating_add(rules.reset) {
             true => self.count,
             false => 0,
@@ -118,16 +118,16 @@ pub struct LoginAttempt {
     /// The key of the name's failure count.
     pub hash: NameHash,
     /// `None` if lockout is disabled for the mount.
-    rules: Option<Rules>,
+    rules: Option<LockoutRules>,
     /// The stored failures from the name's last lockout.
-    before: Failures,
+    stored_failures: Failures,
 }
 
 impl LoginAttempt {
     /// Returns whether a committed lock is in effect.
     fn is_locked(&self, now: UnixMillis) -> bool {
         let rules = self.rules.as_ref();
-        rules.is_some_and(|rules| self.before.lock(rules, now))
+        rules.is_some_and(|rules| self.stored_failures.is_locked(rules, now))
     }
 }
 
@@ -137,10 +137,15 @@ impl Request<'_> {
     ///
     /// # Errors
     /// Fails if the name is locked.
-    pub fn claim(&mut self, name: &str, display_name: &str, exists: bool) -> Result<(), Refusal> {
+    pub fn claim(
+        &mut self,
+        name: &str,
+        display_name: &str,
+        exists: bool,
+    ) -> Result<(), RequestError> {
         let (context, mount) = (self.context, self.mount.id);
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
-        let kept = self.get::<Failures>(name)?;
+        let stored = self.get::<Failures>(name)?;
         let claim = LoginAttempt {
             mount,
             mount_path: format!("{}/", self.mount.path.as_str()),
@@ -148,29 +153,29 @@ impl Request<'_> {
             name: name.to_owned(),
             exists,
             hash: key.name,
-            rules: Rules::of(self.mount),
-            before: kept.unwrap_or_default(),
+            rules: LockoutRules::for_mount(self.mount),
+            stored_failures: stored.unwrap_or_default(),
         };
-        let failed = &self.answers.failed_logins;
-        if claim.is_locked(context.now) || failed.that_lock(&claim, context.now).is_some() {
+        let failed = &self.calls.failed_logins;
+        if claim.is_locked(context.now) || failed.locking_failures(&claim, context.now).is_some() {
             return Err(LOCKED);
         }
         // The deletion is committed only if the login succeeds.
-        if kept.is_some() {
+        if stored.is_some() {
             self.delete::<Failures>(name);
         }
-        *self.answers.claim.borrow_mut() = Some(claim);
+        *self.calls.claim.borrow_mut() = Some(claim);
         Ok(())
     }
 
     /// Unlocks a name and resets its failure count, on behalf of an operator.
     pub fn unlock(&mut self, name: &str) {
         let (context, mount) = (self.context, self.mount.id);
-        self.answers.unlock(context, mount, name, &mut self.txn);
+        self.calls.unlock(context, mount, name, &mut self.txn);
     }
 }
 
-impl Answers {
+impl ExternalCalls {
     /// Unlocks a name in an auth method. The in-memory count is reset after the commit.
     pub(crate) fn unlock(&self, context: Context<'_>, mount: MountId, name: &str, txn: &mut Txn) {
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
@@ -180,7 +185,7 @@ impl Answers {
 
     /// Records a request's outcome, with the error reason if it failed. Call this once per request.
     /// Returns the attempt if its user must now be [locked](lock).
-    pub fn ended(&self, refusal: Option<&str>, now: UnixMillis) -> Option<LoginAttempt> {
+    pub fn record_outcome(&self, refusal: Option<&str>, now: UnixMillis) -> Option<LoginAttempt> {
         if let (Some(name), None) = (self.unlocked.take(), refusal) {
             self.failed_logins.forget(name);
         }
@@ -207,9 +212,9 @@ pub fn lock(
     claim: &LoginAttempt,
     failed: &FailedLogins,
     random: &mut dyn Random,
-) -> Result<Txn, Refusal> {
+) -> Result<Txn, RequestError> {
     let mut txn = Txn::default();
-    let mounts = context.cache.mounts.of(context.view)?;
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     // Read the row so that a concurrent unlock, which deletes it, conflicts with this transaction.
     let key = BackendKey::new(
@@ -220,7 +225,7 @@ pub fn lock(
     );
     context.view.get::<BackendRows>(&key)?;
     if mounts.any(|mount| mount.id == claim.mount)
-        && let Some(failures) = failed.that_lock(claim, context.now)
+        && let Some(failures) = failed.locking_failures(claim, context.now)
     {
         let at = (claim.mount, claim.name.as_str().into());
         records::write(context, at, &failures, &mut txn, random)?;
@@ -230,7 +235,7 @@ pub fn lock(
 
 /// The failure count of one name.
 #[derive(Clone, Copy, Default)]
-struct Slot {
+struct FailureSlot {
     name: Option<NameHash>,
     exists: bool,
     failures: Failures,
@@ -238,8 +243,8 @@ struct Slot {
     until: UnixMillis,
 }
 
-impl Slot {
-    fn is_of(&self, claim: &LoginAttempt) -> bool {
+impl FailureSlot {
+    fn matches(&self, claim: &LoginAttempt) -> bool {
         self.name == Some(claim.hash) && self.exists == claim.exists
     }
 
@@ -254,25 +259,25 @@ impl Slot {
 
 /// Counts consecutive failed logins by name. The table is allocated at the first login.
 #[derive(Default)]
-pub struct FailedLogins(Mutex<Vec<[Slot; WAYS]>>);
+pub struct FailedLogins(Mutex<Vec<[FailureSlot; WAYS]>>);
 
 impl FailedLogins {
-    fn with<T>(&self, name: NameHash, look: impl FnOnce(&mut [Slot; WAYS]) -> T) -> T {
+    fn with_set<T>(&self, name: NameHash, f: impl FnOnce(&mut [FailureSlot; WAYS]) -> T) -> T {
         let mut sets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if sets.is_empty() {
             sets.resize(SETS, Default::default());
         }
         // The hash is keyed, so an attacker cannot target another name's set.
         let [first, second, ..] = *name.as_bytes();
-        look(&mut sets[usize::from(u16::from_be_bytes([first, second])) % SETS])
+        f(&mut sets[usize::from(u16::from_be_bytes([first, second])) % SETS])
     }
 
     /// Returns the failures counted on this node, if they currently lock the name.
-    fn that_lock(&self, claim: &LoginAttempt, now: UnixMillis) -> Option<Failures> {
+    fn locking_failures(&self, claim: &LoginAttempt, now: UnixMillis) -> Option<Failures> {
         let rules = claim.rules?;
-        self.with(claim.hash, |set| {
-            let slot = set.iter().find(|slot| slot.is_of(claim))?;
-            (slot.failures.lock(&rules, now)).then_some(slot.failures)
+        self.with_set(claim.hash, |set| {
+            let slot = set.iter().find(|slot| slot.matches(claim))?;
+            (slot.failures.is_locked(&rules, now)).then_some(slot.failures)
         })
     }
 
@@ -281,38 +286,39 @@ impl FailedLogins {
         let Some(rules) = claim.rules else {
             return false;
         };
-        self.with(claim.hash, |set| {
+        self.with_set(claim.hash, |set| {
             // Use the name's own slot, or evict the one with the lowest weight.
-            let rank = |slot: &&mut Slot| (!slot.is_of(claim), slot.weight(now), slot.until);
+            let rank =
+                |slot: &&mut FailureSlot| (!slot.matches(claim), slot.weight(now), slot.until);
             let Some(slot) = set.iter_mut().min_by_key(rank) else {
                 return false;
             };
-            let counted = match slot.is_of(claim) {
+            let counted = match slot.matches(claim) {
                 true => slot.failures,
                 false => Failures::default(),
             };
-            let remembered = |failures: Failures| failures.remembered(&rules, now);
-            let before = remembered(counted).max(remembered(claim.before));
+            let current_count = |failures: Failures| failures.current_count(&rules, now);
+            let before = current_count(counted).max(current_count(claim.stored_failures));
             let failures = Failures {
                 count: before.saturating_add(1),
                 last_ms: now.get(),
             };
-            *slot = Slot {
+            *slot = FailureSlot {
                 name: Some(claim.hash),
                 exists: claim.exists,
                 failures,
                 until: now.saturating_add(rules.lock.max(rules.reset)),
             };
-            failures.lock(&rules, now) && !counted.lock(&rules, now)
+            failures.is_locked(&rules, now) && !counted.is_locked(&rules, now)
         })
     }
 
     /// Resets a name's count, including failures from before the user existed. Called after a
     /// successful login, an unlock, or the commit of the lock.
     pub fn forget(&self, name: NameHash) {
-        self.with(name, |set| {
+        self.with_set(name, |set| {
             for slot in set.iter_mut().filter(|slot| slot.name == Some(name)) {
-                *slot = Slot::default();
+                *slot = FailureSlot::default();
             }
         });
     }
@@ -325,7 +331,7 @@ mod tests {
     use super::*;
     use crate::{auth::userpass, testing::TestCluster};
 
-    const RULES: Rules = Rules {
+    const RULES: LockoutRules = LockoutRules {
         threshold: LOGIN_FAILURES_MAX,
         lock: LOCK,
         reset: LOCK,
@@ -341,26 +347,26 @@ mod tests {
             exists: true,
             hash: NameHash::from_slice(&bytes).unwrap(),
             rules: Some(RULES),
-            before: Failures::default(),
+            stored_failures: Failures::default(),
         }
     }
 
     #[test]
-    fn failures_lock_a_name_until_they_are_forgotten() {
+    fn failures_lock_name_until_reset() {
         let mount = MountId::issue(&mut TestRandom::new(1));
         let (failed, now) = (FailedLogins::default(), UnixMillis::new(1_000));
         let (one, other) = (claim(mount, 1), claim(mount, 2));
-        let nobody = LoginAttempt {
+        let unknown_user = LoginAttempt {
             exists: false,
             ..claim(mount, 1)
         };
-        let is_locked = |claim, now| failed.that_lock(claim, now).is_some();
+        let is_locked = |claim, now| failed.locking_failures(claim, now).is_some();
         for count in 1..=LOGIN_FAILURES_MAX {
             assert!(!is_locked(&one, now));
             assert_eq!(failed.count(&one, now), count == LOGIN_FAILURES_MAX);
         }
         assert!(is_locked(&one, now));
-        assert!(!is_locked(&other, now) && !is_locked(&nobody, now));
+        assert!(!is_locked(&other, now) && !is_locked(&unknown_user, now));
         let over = now.saturating_add(LOCK);
         assert!(!is_locked(&one, over));
         assert!(!failed.count(&one, over));
@@ -374,12 +380,12 @@ mod tests {
     /// As in Vault and OpenBao, a lock can outlast the failure count, and the count can outlast the
     /// lock.
     #[test]
-    fn a_mount_says_what_locks_a_name_and_for_how_long() {
+    fn mount_settings_control_threshold_and_duration() {
         let mount = MountId::issue(&mut TestRandom::new(1));
         let seconds = |seconds| Ttl::from_seconds(seconds).unwrap();
         let at = |at| UnixMillis::new(1_000_000).saturating_add(seconds(at));
-        let ruled = |threshold, lock, reset| LoginAttempt {
-            rules: Some(Rules {
+        let with_rules = |threshold, lock, reset| LoginAttempt {
+            rules: Some(LockoutRules {
                 threshold,
                 lock: seconds(lock),
                 reset: seconds(reset),
@@ -387,15 +393,15 @@ mod tests {
             ..claim(mount, 1)
         };
         let failed = FailedLogins::default();
-        let long_lock = ruled(2, 100, 10);
+        let long_lock = with_rules(2, 100, 10);
         assert!(!failed.count(&long_lock, at(0)) && !failed.count(&long_lock, at(10)));
         assert!(failed.count(&long_lock, at(19)));
         // A concurrent failure does not lock the name a second time.
         assert!(!failed.count(&long_lock, at(19)));
-        let is_locked = |claim, now| failed.that_lock(claim, now).is_some();
+        let is_locked = |claim, now| failed.locking_failures(claim, now).is_some();
         assert!(is_locked(&long_lock, at(118)) && !is_locked(&long_lock, at(119)));
         // The mount's current settings apply.
-        let milder = [ruled(4, 100, 10), ruled(2, 5, 10)];
+        let milder = [with_rules(4, 100, 10), with_rules(2, 5, 10)];
         let none = LoginAttempt {
             rules: None,
             ..claim(mount, 1)
@@ -405,14 +411,14 @@ mod tests {
         }
 
         failed.forget(long_lock.hash);
-        let long_memory = ruled(2, 10, 100);
+        let long_memory = with_rules(2, 10, 100);
         assert!(!failed.count(&long_memory, at(0)) && failed.count(&long_memory, at(0)));
         assert!(!is_locked(&long_memory, at(10)) && failed.count(&long_memory, at(10)));
         // The same holds when the lock was committed and the count is no longer in memory.
-        let before = failed.that_lock(&long_memory, at(10)).unwrap();
+        let before = failed.locking_failures(&long_memory, at(10)).unwrap();
         failed.forget(long_memory.hash);
         let locked = LoginAttempt {
-            before,
+            stored_failures: before,
             ..long_memory
         };
         assert!(locked.is_locked(at(19)) && !locked.is_locked(at(20)));
@@ -425,19 +431,19 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_comes_after_an_unlock_is_none() {
-        let mut world = TestCluster::new(1);
-        world.mount("auth/up", &userpass::BACKEND);
-        let mount = world.rows::<Mounts>()[0].value[0].id;
+    fn lock_is_not_written_after_unlock() {
+        let mut cluster = TestCluster::new(1);
+        cluster.mount("auth/up", &userpass::BACKEND);
+        let mount = cluster.rows::<Mounts>()[0].value[0].id;
         let (failed, claim) = (FailedLogins::default(), claim(mount, 1));
         for _ in 0..LOGIN_FAILURES_MAX {
-            failed.count(&claim, world.now);
+            failed.count(&claim, cluster.now);
         }
         let mut locks = || {
-            let written = world.commit(|context, random| {
+            let written = cluster.commit(|context, random| {
                 let txn = lock(context, &claim, &failed, random)?;
                 let response = !txn.is_empty();
-                Ok::<_, Refusal>(Plan { txn, response })
+                Ok::<_, RequestError>(Plan { txn, response })
             });
             written.unwrap()
         };
@@ -448,7 +454,7 @@ mod tests {
 
     /// A flood of names evicts other names from the flood first.
     #[test]
-    fn who_was_tried_most_is_forgotten_last() {
+    fn name_with_most_failures_is_evicted_last() {
         let mount = MountId::issue(&mut TestRandom::new(1));
         let (failed, now) = (FailedLogins::default(), UnixMillis::new(1_000));
         let tried = claim(mount, 0);
@@ -458,7 +464,7 @@ mod tests {
         for number in 1..4 * FAILED_LOGIN_NAMES_MAX as u64 {
             failed.count(&claim(mount, number), now);
         }
-        assert!(failed.count(&tried, now) && failed.that_lock(&tried, now).is_some());
-        assert!(size_of::<Slot>() * FAILED_LOGIN_NAMES_MAX <= 3 << 20);
+        assert!(failed.count(&tried, now) && failed.locking_failures(&tried, now).is_some());
+        assert!(size_of::<FailureSlot>() * FAILED_LOGIN_NAMES_MAX <= 3 << 20);
     }
 }

@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use tenure_core::{refusal::Refusal, state::MountRecord};
+use tenure_core::{request_error::RequestError, state::MountRecord};
 
 use crate::{
     ALL,
-    backend::{Backend, Kind},
+    backend::{Backend, MountKind},
 };
 
 impl Backend {
     /// Returns the mount's backend, or `None` if this build does not include it.
-    pub fn of(mount: &MountRecord) -> Option<&'static Self> {
-        let mut fitting = ALL.iter().copied().filter(|backend| {
+    pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
+        let mut matching = ALL.iter().copied().filter(|backend| {
             // A secrets engine and an auth method may share a name.
             backend.kind == mount.kind() && backend.name == mount.backend
         });
         let version = mount.version();
-        fitting.find(|backend| backend.version.is_none_or(|of| of == version))
+        matching.find(|backend| backend.version.is_none_or(|supported| supported == version))
     }
 }
 
@@ -26,23 +26,23 @@ impl Backend {
 /// # Errors
 /// Fails if the type or an option is unsupported.
 pub fn check_mount(
-    kind: Kind,
+    kind: MountKind,
     name: &str,
     options: &BTreeMap<String, String>,
-) -> Result<(), Refusal> {
-    let fitting = ALL
+) -> Result<(), RequestError> {
+    let matching = ALL
         .iter()
         .filter(|backend| backend.kind == kind && backend.name == name);
-    let versions: Vec<_> = fitting
+    let versions: Vec<_> = matching
         .filter(|backend| !backend.built_in)
         .map(|backend| backend.version)
         .collect();
     if versions.is_empty() {
         let problem = match kind {
-            Kind::Secrets => "no such secrets engine",
-            Kind::Auth => "no such auth method",
+            MountKind::Secrets => "no such secrets engine",
+            MountKind::Auth => "no such auth method",
         };
-        return Err(Refusal::argument("type", problem));
+        return Err(RequestError::argument("type", problem));
     }
     let versions: Vec<_> = versions.iter().flatten().map(u32::to_string).collect();
     let problem = match options.get(MountRecord::VERSION) {
@@ -55,7 +55,7 @@ pub fn check_mount(
         }
         _ => return Ok(()),
     };
-    Err(Refusal::argument("options", problem))
+    Err(RequestError::argument("options", problem))
 }
 
 #[cfg(test)]
@@ -63,26 +63,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_known_can_be_mounted() {
+    fn unknown_types_and_options_are_rejected() {
         let check = |kind, name, options: &[(&str, &str)]| {
             let options = options
                 .iter()
                 .map(|(name, value)| (name.to_string(), value.to_string()));
             match check_mount(kind, name, &options.collect()) {
                 Ok(()) => "ok".to_owned(),
-                Err(refusal) => refusal.to_string(),
+                Err(error) => error.to_string(),
             }
         };
-        let kv = |options| check(Kind::Secrets, "kv", options);
+        let kv = |options| check(MountKind::Secrets, "kv", options);
         assert_eq!(kv(&[]), "ok");
         assert_eq!(kv(&[("version", "2")]), "ok");
         assert_eq!(kv(&[("version", "3")]), "options: version must be 1 or 2");
         assert_eq!(kv(&[("version", "x")]), "options: version must be 1 or 2");
-        assert_eq!(kv(&[("a", "1")]), "options: kv accepts only the \"version\" option");
+        assert_eq!(
+            kv(&[("a", "1")]),
+            "options: kv accepts only the \"version\" option"
+        );
         for (kind, name) in [
-            (Kind::Secrets, "cubbyhole"),
-            (Kind::Secrets, "none"),
-            (Kind::Auth, "kv"),
+            (MountKind::Secrets, "cubbyhole"),
+            (MountKind::Secrets, "none"),
+            (MountKind::Auth, "kv"),
         ] {
             assert!(check(kind, name, &[]).starts_with("type: no "), "{name}");
         }

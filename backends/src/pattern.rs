@@ -1,7 +1,7 @@
 //! Matches a path relative to a mount against the endpoint patterns, and captures their variables.
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     types::{
         PathError,
         limits::{PATH_BYTES_MAX, PATH_SEGMENTS_MAX},
@@ -18,21 +18,21 @@ impl Backend {
     pub(crate) fn endpoint<'p>(
         &'static self,
         verb: Verb,
-        below: &[&'p str],
-    ) -> Result<(&'static Endpoint, Vec<Capture<'p>>), Refusal> {
+        relative_path: &[&'p str],
+    ) -> Result<(&'static Endpoint, Vec<Capture<'p>>), RequestError> {
         let (path, captures) = self
-            .pattern(below)
+            .pattern(relative_path)
             .ok_or_else(|| self.no_such_path.clone())?;
         for capture in &captures {
             capture.check()?;
         }
-        let is_whole = captures.iter().all(|capture| !capture.segments.is_empty());
+        let is_complete = captures.iter().all(|capture| !capture.segments.is_empty());
         let mut endpoints = self
             .endpoints
             .iter()
             .filter(|endpoint| endpoint.path == path);
         let found = endpoints.find(|endpoint| endpoint.verb == verb);
-        let found = found.filter(|_| is_whole || verb.is_list());
+        let found = found.filter(|_| is_complete || verb.is_list());
         Ok((found.ok_or(UNSUPPORTED)?, captures))
     }
 
@@ -40,13 +40,13 @@ impl Backend {
     /// variable.
     pub(crate) fn pattern<'p>(
         &self,
-        below: &[&'p str],
+        relative_path: &[&'p str],
     ) -> Option<(&'static str, Vec<Capture<'p>>)> {
-        let fitting = self.endpoints.iter().filter_map(|endpoint| {
-            let (fit, captures) = fit(endpoint.path, below)?;
-            Some((fit, endpoint.path, captures))
+        let matching = self.endpoints.iter().filter_map(|endpoint| {
+            let (rank, captures) = match_pattern(endpoint.path, relative_path)?;
+            Some((rank, endpoint.path, captures))
         });
-        let best = fitting.max_by(|(one, ..), (other, ..)| one.cmp(other));
+        let best = matching.max_by(|(one, ..), (other, ..)| one.cmp(other));
         best.map(|(_, path, captures)| (path, captures))
     }
 }
@@ -60,13 +60,13 @@ pub(crate) struct Capture<'a> {
 impl Capture<'_> {
     /// Checks the path limits against the captured name only, so the mount path and endpoint prefix
     /// do not count.
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), RequestError> {
         let slashes = self.segments.len().saturating_sub(1);
         let bytes = self.segments.iter().map(|segment| segment.len());
         let is_long = self.segments.len() > PATH_SEGMENTS_MAX
             || bytes.sum::<usize>() + slashes > PATH_BYTES_MAX;
         match is_long {
-            true => Err(Refusal::argument("path", PathError::Length)),
+            true => Err(RequestError::argument("path", PathError::Length)),
             false => Ok(()),
         }
     }
@@ -74,7 +74,7 @@ impl Capture<'_> {
 
 /// How a pattern segment matches, from least to most specific.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Fit {
+enum SegmentMatch {
     Rest,
     Variable,
     Literal,
@@ -83,35 +83,38 @@ enum Fit {
 
 /// Returns how each pattern segment matches and the captured variables, or `None` if the path does
 /// not match. `{x...}` also matches zero segments, so that the root can be listed.
-fn fit<'p>(pattern: &'static str, below: &[&'p str]) -> Option<(Vec<Fit>, Vec<Capture<'p>>)> {
-    let (mut fit, mut captures, mut rest) = (Vec::new(), Vec::new(), below);
+fn match_pattern<'p>(
+    pattern: &'static str,
+    relative_path: &[&'p str],
+) -> Option<(Vec<SegmentMatch>, Vec<Capture<'p>>)> {
+    let (mut rank, mut captures, mut rest) = (Vec::new(), Vec::new(), relative_path);
     for part in pattern.split('/').filter(|part| !part.is_empty()) {
         let variable = part.strip_prefix('{');
         let variable = variable.and_then(|part| part.strip_suffix('}'));
         if let Some(name) = variable.and_then(|name| name.strip_suffix("...")) {
-            fit.push(Fit::Rest);
+            rank.push(SegmentMatch::Rest);
             captures.push(Capture {
                 name,
                 segments: rest.to_vec(),
             });
-            return Some((fit, captures));
+            return Some((rank, captures));
         }
         let (segment, others) = rest.split_first()?;
         rest = others;
         match variable {
             Some(name) => {
-                fit.push(Fit::Variable);
+                rank.push(SegmentMatch::Variable);
                 captures.push(Capture {
                     name,
                     segments: vec![segment],
                 });
             }
-            None if part == *segment => fit.push(Fit::Literal),
+            None if part == *segment => rank.push(SegmentMatch::Literal),
             None => return None,
         }
     }
-    fit.push(Fit::End);
-    rest.is_empty().then_some((fit, captures))
+    rank.push(SegmentMatch::End);
+    rest.is_empty().then_some((rank, captures))
 }
 
 #[cfg(test)]
@@ -120,20 +123,20 @@ mod tests {
 
     /// Returns the best matching pattern and its captures.
     fn best(patterns: &[&'static str], path: &str) -> Option<(&'static str, String)> {
-        let below: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
-        let fitting = patterns
+        let relative_path: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
+        let matching = patterns
             .iter()
-            .filter_map(|pattern| Some((fit(pattern, &below)?, pattern)));
+            .filter_map(|pattern| Some((match_pattern(pattern, &relative_path)?, pattern)));
         let ((_, captures), pattern) =
-            fitting.max_by(|((one, _), _), ((other, _), _)| one.cmp(other))?;
-        let shown = captures
+            matching.max_by(|((one, _), _), ((other, _), _)| one.cmp(other))?;
+        let formatted = captures
             .iter()
             .map(|one| format!("{}={}", one.name, one.segments.join("/")));
-        Some((pattern, shown.collect::<Vec<_>>().join(" ")))
+        Some((pattern, formatted.collect::<Vec<_>>().join(" ")))
     }
 
     #[test]
-    fn the_most_specific_pattern_fits_best() {
+    fn most_specific_pattern_wins() {
         let patterns = [
             "roles",
             "roles/{role}",

@@ -2,16 +2,16 @@
 
 use tenure_core::{
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{MountRecord, Txn},
     token::Context,
     types::MountId,
 };
 
 use crate::{
-    backend::{Backend, Reply, Run},
+    backend::{Backend, EndpointHandler, Reply},
+    external_call::ExternalCalls,
     fields::Body,
-    question::Answers,
     request::{Page, Request, Scope},
     route::Planned,
 };
@@ -20,15 +20,15 @@ use crate::{
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, Refusal> {
-    let mounts = context.cache.mounts.of(context.view)?;
+pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mounts = mounts.filter(|mount| periodic(mount).is_some());
     Ok(mounts.map(|mount| mount.id).collect())
 }
 
-fn periodic(mount: &MountRecord) -> Option<Run> {
-    Backend::of(mount)?.periodic
+fn periodic(mount: &MountRecord) -> Option<EndpointHandler> {
+    Backend::for_mount(mount)?.periodic
 }
 
 /// Plans one page of a mount's periodic task. The reply holds the next page's token. Does nothing
@@ -41,9 +41,9 @@ pub fn run_periodic(
     mount: MountId,
     page: Page<'_>,
     random: &mut dyn Random,
-    answers: &Answers,
-) -> Result<Planned, Refusal> {
-    let mounts = context.cache.mounts.of(context.view)?;
+    calls: &ExternalCalls,
+) -> Result<Planned, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|found| found.id == mount);
     let (Some(mount), Some(run)) = (mount, mount.and_then(periodic)) else {
@@ -64,7 +64,7 @@ pub fn run_periodic(
         txn: Txn::default(),
         random,
         body: &body,
-        answers,
+        calls,
     };
     let reply = run(&mut request)?;
     Ok(Planned {

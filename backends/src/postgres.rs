@@ -12,7 +12,7 @@ pub struct PostgresCall {
     /// The server and its login credentials.
     pub server: PostgresServer,
     /// The operation to perform.
-    pub work: PostgresWork,
+    pub work: PostgresOperation,
 }
 
 /// The connection settings of a PostgreSQL server.
@@ -30,7 +30,7 @@ pub struct PostgresServer {
     /// be in effect.
     pub next_password: Option<Secret<String>>,
     /// PEM-encoded CA certificates. If empty, the system trust store is used.
-    pub authorities: String,
+    pub ca_certificates: String,
     /// The PEM-encoded client certificate and key, or empty.
     pub certificate: Secret<String>,
     /// Maximum number of open connections.
@@ -39,11 +39,11 @@ pub struct PostgresServer {
 
 /// An operation on a PostgreSQL server.
 #[derive(Clone, PartialEq, Eq)]
-pub enum PostgresWork {
+pub enum PostgresOperation {
     /// Only checks that the login succeeds.
     LogIn,
     /// Like `LogIn`, for a connection that is not in use yet. The session is not pooled.
-    Try,
+    TestConnection,
     /// Like `TestConnection`, and also checks that the user can revoke the users that the
     /// connection has created.
     CheckAdmin,
@@ -68,7 +68,7 @@ pub struct Statements {
 
 /// A database user to revoke.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EndedUser {
+pub struct PostgresUserRevocation {
     /// The user's name.
     pub name: String,
     /// Its revocation statements, with placeholders. Without any, its objects are reassigned and it is dropped.
@@ -84,7 +84,7 @@ impl PostgresCall {
     /// one with a shorter TTL.
     pub fn covers(&self, other: &Self) -> bool {
         match (&self.work, &other.work) {
-            (PostgresWork::Run(done), PostgresWork::Run(wanted)) => {
+            (PostgresOperation::Run(done), PostgresOperation::Run(wanted)) => {
                 let is_same = |one: &Statements, other: &Statements| {
                     (&one.texts, &one.name, &one.password, one.is_plain)
                         == (&other.texts, &other.name, &other.password, other.is_plain)
@@ -98,7 +98,7 @@ impl PostgresCall {
 
 /// The result of a PostgreSQL call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PostgresAnswer {
+pub enum PostgresOutcome {
     /// The call succeeded.
     Done,
     /// The server rejected the call for the given reason. Nothing changed.

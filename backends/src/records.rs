@@ -5,7 +5,7 @@ use prost::Message;
 use tenure_core::{
     barrier::{Barrier, NameHash},
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{
         BackendKey, BackendRecord, BackendRows, ReadError, Table, Txn, key_of, range_of, successor,
     },
@@ -66,7 +66,7 @@ pub(crate) fn write<R: Record>(
     record: &R,
     txn: &mut Txn,
     random: &mut dyn Random,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let barrier = context.view.barrier();
     let key = name.key::<R>(barrier, mount);
     let record = BackendRecord {
@@ -78,12 +78,12 @@ pub(crate) fn write<R: Record>(
 }
 
 /// Decodes the record in a row.
-pub(crate) fn decode<R: Record>(row: &BackendRecord) -> Result<R, Refusal> {
+pub(crate) fn decode<R: Record>(row: &BackendRecord) -> Result<R, RequestError> {
     decode_bytes(&row.data)
 }
 
 /// Decodes a record from bytes.
-pub(crate) fn decode_bytes<R: Record>(data: &Secret<Vec<u8>>) -> Result<R, Refusal> {
+pub(crate) fn decode_bytes<R: Record>(data: &Secret<Vec<u8>>) -> Result<R, RequestError> {
     let record = R::decode(data.expose().as_slice());
     let malformed = ReadError::Malformed {
         table: BackendRows::NAME,
@@ -103,7 +103,7 @@ impl Scope<'_> {
     pub fn get<'n, R: Record>(
         &self,
         name: impl Into<RecordName<'n>>,
-    ) -> Result<Option<R>, Refusal> {
+    ) -> Result<Option<R>, RequestError> {
         let key = self.key::<R>(name.into());
         let row = self.context.view.get::<BackendRows>(&key)?;
         let Some(row) = row else {
@@ -122,7 +122,7 @@ impl Request<'_> {
         &mut self,
         name: impl Into<RecordName<'n>>,
         record: &R,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         let (context, at) = (self.context, (self.mount.id, name.into()));
         write(context, at, record, &mut self.txn, self.random)
     }
@@ -135,13 +135,13 @@ impl Request<'_> {
 
     /// Deletes all records of a group with one range deletion.
     pub fn delete_group<R: Record>(&mut self, group: &str) {
-        let (prefix, _) = self.rows_of::<R>(Some(group));
+        let (prefix, _) = self.key_prefix::<R>(Some(group));
         self.txn.delete_range(range_of::<BackendRows>(&prefix));
     }
 
     /// Returns the key prefix of these records, and a function that builds a record's key from its
     /// name hash.
-    fn rows_of<R: Record>(
+    fn key_prefix<R: Record>(
         &self,
         group: Option<&str>,
     ) -> (Vec<u8>, impl Fn(NameHash) -> BackendKey + use<R>) {
@@ -162,24 +162,24 @@ impl Request<'_> {
     ///
     /// # Errors
     /// Fails if there are no records or the page token is invalid.
-    pub fn list<R: Record>(&self) -> Result<Reply, Refusal> {
-        self.list_those::<R>(None, |_| Ok(true))
+    pub fn list<R: Record>(&self) -> Result<Reply, RequestError> {
+        self.list_filtered::<R>(None, |_| Ok(true))
     }
 
     /// Like `list`, within an optional group, and only for the records that pass `include`.
-    pub(crate) fn list_those<R: Record>(
+    pub(crate) fn list_filtered<R: Record>(
         &self,
         group: Option<&str>,
-        is_shown: impl Fn(&BackendRecord) -> Result<bool, Refusal>,
-    ) -> Result<Reply, Refusal> {
+        include: impl Fn(&BackendRecord) -> Result<bool, RequestError>,
+    ) -> Result<Reply, RequestError> {
         let view = self.context.view;
-        let (prefix, key) = self.rows_of::<R>(group);
+        let (prefix, key) = self.key_prefix::<R>(group);
         let (mut start, end) = range_of::<BackendRows>(&prefix);
-        let behind = |hash| successor(&key_of::<BackendRows>(&key(hash)));
+        let key_after = |hash| successor(&key_of::<BackendRows>(&key(hash)));
         let after = self.page.start(NameHash::from_slice)?;
         let is_first = after.is_none();
         if let Some(name) = after {
-            start = behind(name);
+            start = key_after(name);
         }
         let limit = self.page.limit.clamp(1, PAGE_ROWS_MAX);
         let rows = view.scan::<BackendRows>((start, end.clone()), limit)?;
@@ -193,16 +193,18 @@ impl Request<'_> {
             };
         };
         // A page of large records may be shorter than the limit, so check for another row.
-        let goes_on = !view.scan::<BackendRows>((behind(last), end), 1)?.is_empty();
+        let has_more = !view
+            .scan::<BackendRows>((key_after(last), end), 1)?
+            .is_empty();
         let mut keys = Vec::with_capacity(rows.len());
         for row in rows {
-            if is_shown(&row.value)? {
+            if include(&row.value)? {
                 keys.push(row.value.name);
             }
         }
         Ok(Reply {
             keys,
-            next_page: match goes_on {
+            next_page: match has_more {
                 true => hex::encode(last.as_bytes()),
                 false => String::new(),
             },
@@ -217,7 +219,7 @@ mod tests {
     use tenure_core::{state::Mounts, token::Plan};
 
     use super::*;
-    use crate::{ALL, Page, fields::Body, question::Answers, testing::TestCluster};
+    use crate::{ALL, Page, external_call::ExternalCalls, fields::Body, testing::TestCluster};
 
     impl Record for Duration {
         const KIND: u8 = 1;
@@ -228,13 +230,13 @@ mod tests {
     }
 
     fn run<T>(
-        world: &mut TestCluster,
+        cluster: &mut TestCluster,
         page: Page<'_>,
-        run: impl FnOnce(&mut Request<'_>) -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
-        let mount = world.rows::<Mounts>()[0].value[0].clone();
-        let (body, answers) = (Body::read(&[])?, Answers::default());
-        world.commit(|context, random| {
+        run: impl FnOnce(&mut Request<'_>) -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        let mount = cluster.rows::<Mounts>()[0].value[0].clone();
+        let (body, calls) = (Body::read(&[])?, ExternalCalls::default());
+        cluster.commit(|context, random| {
             let mut request = Request {
                 scope: Scope {
                     context,
@@ -246,7 +248,7 @@ mod tests {
                 txn: Txn::default(),
                 random,
                 body: &body,
-                answers: &answers,
+                calls: &calls,
             };
             let response = run(&mut request)?;
             Ok(Plan {
@@ -257,47 +259,49 @@ mod tests {
     }
 
     #[test]
-    fn records_are_kept_by_their_type_and_name() {
-        let mut world = TestCluster::new(1);
-        world.mount("a", ALL[0]);
+    fn records_are_stored_by_type_and_name() {
+        let mut cluster = TestCluster::new(1);
+        cluster.mount("a", ALL[0]);
         let page = Page::default();
         let seconds = |seconds| Duration { seconds, nanos: 0 };
-        let read = |world: &mut TestCluster, name: &str| {
-            let found = run(world, page, |request| request.get::<Duration>(name));
+        let read = |cluster: &mut TestCluster, name: &str| {
+            let found = run(cluster, page, |request| request.get::<Duration>(name));
             found.unwrap().map(|found| found.seconds)
         };
-        run(&mut world, page, |request| {
+        run(&mut cluster, page, |request| {
             request.put("one", &seconds(1))?;
             request.put("two", &seconds(2))?;
             request.put("one", &Timestamp::default())
         })
         .unwrap();
-        assert_eq!(read(&mut world, "one"), Some(1));
-        run(&mut world, page, |request| {
+        assert_eq!(read(&mut cluster, "one"), Some(1));
+        run(&mut cluster, page, |request| {
             request.put("one", &seconds(3))?;
             request.delete::<Duration>("two");
             Ok(())
         })
         .unwrap();
-        assert_eq!(read(&mut world, "one"), Some(3));
-        assert_eq!(read(&mut world, "two"), None);
-        let other = run(&mut world, page, |request| request.get::<Timestamp>("one"));
+        assert_eq!(read(&mut cluster, "one"), Some(3));
+        assert_eq!(read(&mut cluster, "two"), None);
+        let other = run(&mut cluster, page, |request| {
+            request.get::<Timestamp>("one")
+        });
         assert!(other.unwrap().is_some());
     }
 
     #[test]
-    fn names_come_in_pages() {
-        let mut world = TestCluster::new(2);
-        world.mount("a", ALL[0]);
-        let none = run(&mut world, Page::default(), |request| {
+    fn list_is_paginated() {
+        let mut cluster = TestCluster::new(2);
+        cluster.mount("a", ALL[0]);
+        let none = run(&mut cluster, Page::default(), |request| {
             request.list::<Duration>()
         });
         assert_eq!(
-            none.err().map(|refusal| refusal.reason),
+            none.err().map(|error| error.reason),
             Some("SECRET_NOT_FOUND")
         );
         let names = ["a", "b/c", "d", "e", "f", "g"];
-        run(&mut world, Page::default(), |request| {
+        run(&mut cluster, Page::default(), |request| {
             request.put("other", &Timestamp::default())?;
             names
                 .iter()
@@ -311,7 +315,7 @@ mod tests {
                     after: &after,
                     limit,
                 };
-                let page = run(&mut world, page, |request| request.list::<Duration>()).unwrap();
+                let page = run(&mut cluster, page, |request| request.list::<Duration>()).unwrap();
                 found.extend(page.keys);
                 after = page.next_page;
                 pages += 1;
@@ -327,44 +331,44 @@ mod tests {
             after: "zz",
             limit: 1,
         };
-        let wrong = run(&mut world, page, |request| request.list::<Duration>());
+        let invalid = run(&mut cluster, page, |request| request.list::<Duration>());
         assert_eq!(
-            wrong.err().map(|refusal| refusal.reason),
+            invalid.err().map(|error| error.reason),
             Some("INVALID_ARGUMENT")
         );
     }
     #[test]
-    fn a_group_is_listed_and_goes_by_itself() {
-        let mut world = TestCluster::new(3);
-        world.mount("a", ALL[0]);
+    fn groups_are_listed_and_deleted_independently() {
+        let mut cluster = TestCluster::new(3);
+        cluster.mount("a", ALL[0]);
         let page = Page::default();
-        run(&mut world, page, |request| {
+        run(&mut cluster, page, |request| {
             for (group, name) in [("one", "a"), ("one", "b"), ("two", "a")] {
                 request.put((group, name), &Duration::default())?;
             }
             Ok(())
         })
         .unwrap();
-        let names = |world: &mut TestCluster, group: &str| {
+        let names = |cluster: &mut TestCluster, group: &str| {
             let page = Page {
                 after: "",
                 limit: 9,
             };
-            let listed = run(world, page, |request| {
-                request.list_those::<Duration>(Some(group), |_| Ok(true))
+            let listed = run(cluster, page, |request| {
+                request.list_filtered::<Duration>(Some(group), |_| Ok(true))
             });
             let mut names = listed.map_or(Vec::new(), |reply| reply.keys);
             names.sort();
             names
         };
-        assert_eq!(names(&mut world, "one"), ["a", "b"]);
-        assert_eq!(names(&mut world, "two"), ["a"]);
-        run(&mut world, page, |request| {
+        assert_eq!(names(&mut cluster, "one"), ["a", "b"]);
+        assert_eq!(names(&mut cluster, "two"), ["a"]);
+        run(&mut cluster, page, |request| {
             request.delete_group::<Duration>("one");
             Ok(())
         })
         .unwrap();
-        assert!(names(&mut world, "one").is_empty());
-        assert_eq!(names(&mut world, "two"), ["a"]);
+        assert!(names(&mut cluster, "one").is_empty());
+        assert_eq!(names(&mut cluster, "two"), ["a"]);
     }
 }

@@ -5,31 +5,36 @@ use std::{collections::BTreeMap, ops::Deref};
 
 use tenure_core::{
     lease::{
-        Granted, LeaseInfo,
+        GrantedLease, LeaseInfo,
         credential::{self, NewCredential},
     },
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{MountRecord, Txn},
-    token::{Caller, Context, ErrorKind, TokenError},
+    token::{CallerToken, Context, ErrorKind, TokenError},
     types::{Cidrs, Path, Secret, Ttl},
 };
 use zeroize::Zeroizing;
 
 use crate::{
-    aws::{AwsAnswer, AwsCall, AwsValues},
-    credentials::{refused, unreachable},
+    aws::{AwsCall, AwsOutcome, AwsValues},
+    credentials::{external_rejection, external_unreachable},
+    external_call::{
+        Computation, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
+    },
     fields::{Body, Field, is_negative},
-    follow_up::{FollowUp, Issue, Making},
+    follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
-    postgres::{PostgresAnswer, PostgresCall},
-    question::{Answer, Answers, HttpsRequest, Question, ServiceAccount, Work},
+    postgres::{PostgresCall, PostgresOutcome},
     refusals::{UNREACHABLE, bad_page_token},
 };
 
 /// A computation rejected its input. This is an internal error, because this crate built the input.
-const NOT_COMPUTED: Refusal =
-    Refusal::new(ErrorKind::Storage, "STORAGE", "failed to process the input of an internal computation");
+const NOT_COMPUTED: RequestError = RequestError::new(
+    ErrorKind::Storage,
+    "STORAGE",
+    "failed to process the input of an internal computation",
+);
 
 /// A request's resolved path, and the state against which the request is evaluated.
 #[derive(Clone, Copy)]
@@ -37,7 +42,7 @@ pub struct Scope<'a> {
     /// The view, revocations, TTL limits and current time.
     pub context: Context<'a>,
     /// The authenticated caller, or `None` for a login.
-    pub caller: Option<&'a Caller>,
+    pub caller: Option<&'a CallerToken>,
     /// The mount that serves the path.
     pub mount: &'a MountRecord,
     pub(crate) captures: &'a [Capture<'a>],
@@ -71,7 +76,10 @@ impl Page<'_> {
     ///
     /// # Errors
     /// Fails if the token is not valid for this list.
-    pub fn start<T>(&self, read: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, Refusal> {
+    pub fn start<T>(
+        &self,
+        read: impl FnOnce(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, RequestError> {
         if self.after.is_empty() {
             return Ok(None);
         }
@@ -91,7 +99,7 @@ pub struct Request<'a> {
     /// A source of randomness.
     pub random: &'a mut dyn Random,
     pub(crate) body: &'a Body<'a>,
-    pub(crate) answers: &'a Answers,
+    pub(crate) calls: &'a ExternalCalls,
 }
 
 impl<'a> Deref for Request<'a> {
@@ -111,7 +119,7 @@ impl<'a> Request<'a> {
             txn: Txn::default(),
             random: &mut *self.random,
             body,
-            answers: self.answers,
+            calls: self.calls,
         }
     }
 
@@ -120,17 +128,21 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails if the call has not run yet. The handler must return the error, and is run again once
     /// the result is available.
-    pub fn ask(&self, question: Question) -> Result<&'a Answer, Refusal> {
-        self.answers.ask(question)
+    pub fn call_external(&self, call: ExternalCall) -> Result<&'a ExternalResult, RequestError> {
+        self.calls.call(call)
     }
 
     /// Returns the output of a slow computation.
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]), or if the input is invalid.
-    pub fn compute(&self, work: Work, input: Zeroizing<Vec<u8>>) -> Result<&'a [u8], Refusal> {
-        match self.ask(Question::Compute { work, input })? {
-            Answer::Computed(Some(output)) => Ok(output),
+    pub fn compute(
+        &self,
+        work: Computation,
+        input: Zeroizing<Vec<u8>>,
+    ) -> Result<&'a [u8], RequestError> {
+        match self.call_external(ExternalCall::Compute { work, input })? {
+            ExternalResult::Computed(Some(output)) => Ok(output),
             _ => Err(NOT_COMPUTED),
         }
     }
@@ -141,10 +153,11 @@ impl<'a> Request<'a> {
     /// See [`Self::compute`].
     pub fn compute_parts(
         &self,
-        work: Work,
+        work: Computation,
         inputs: Vec<Zeroizing<Vec<u8>>>,
-    ) -> Result<Vec<&'a [u8]>, Refusal> {
-        let Answer::ComputedParts(outputs) = self.ask(Question::ComputeParts { work, inputs })?
+    ) -> Result<Vec<&'a [u8]>, RequestError> {
+        let ExternalResult::ComputedParts(outputs) =
+            self.call_external(ExternalCall::ComputeParts { work, inputs })?
         else {
             return Err(NOT_COMPUTED);
         };
@@ -158,9 +171,9 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]), or with a retryable error
     /// if the server is unreachable.
-    pub fn ask_https(&self, request: HttpsRequest) -> Result<(u16, &'a [u8]), Refusal> {
-        match self.ask(Question::Https(request))? {
-            Answer::Https(status, body) => Ok((*status, body)),
+    pub fn call_https(&self, request: HttpsRequest) -> Result<(u16, &'a [u8]), RequestError> {
+        match self.call_external(ExternalCall::Https(request))? {
+            ExternalResult::Https(status, body) => Ok((*status, body)),
             _ => Err(UNREACHABLE),
         }
     }
@@ -169,9 +182,9 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]).
-    pub fn service_account(&self) -> Result<Option<&'a ServiceAccount>, Refusal> {
-        match self.ask(Question::ServiceAccount)? {
-            Answer::ServiceAccount(account) => Ok(account.as_ref()),
+    pub fn service_account(&self) -> Result<Option<&'a ServiceAccount>, RequestError> {
+        match self.call_external(ExternalCall::ServiceAccount)? {
+            ExternalResult::ServiceAccount(account) => Ok(account.as_ref()),
             _ => Err(UNREACHABLE),
         }
     }
@@ -180,9 +193,9 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]).
-    pub fn ask_postgres(&self, call: PostgresCall) -> Result<&'a PostgresAnswer, Refusal> {
-        match self.ask(Question::Postgres(Box::new(call)))? {
-            Answer::Postgres(answer) => Ok(answer),
+    pub fn call_postgres(&self, call: PostgresCall) -> Result<&'a PostgresOutcome, RequestError> {
+        match self.call_external(ExternalCall::Postgres(Box::new(call)))? {
+            ExternalResult::Postgres(outcome) => Ok(outcome),
             _ => Err(UNREACHABLE),
         }
     }
@@ -192,13 +205,15 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]), or if AWS rejects the call
     /// or is unreachable.
-    pub fn ask_aws(&self, call: AwsCall) -> Result<&'a AwsValues, Refusal> {
-        match self.ask(Question::Aws(Box::new(call)))? {
-            Answer::Aws(AwsAnswer::Done(values)) => Ok(values),
-            Answer::Aws(AwsAnswer::Refused { code, message }) => {
-                Err(refused(&format!("{code}: {message}")))
+    pub fn call_aws(&self, call: AwsCall) -> Result<&'a AwsValues, RequestError> {
+        match self.call_external(ExternalCall::Aws(Box::new(call)))? {
+            ExternalResult::Aws(AwsOutcome::Done(values)) => Ok(values),
+            ExternalResult::Aws(AwsOutcome::Refused { code, message }) => {
+                Err(external_rejection(&format!("{code}: {message}")))
             }
-            Answer::Aws(AwsAnswer::Unreachable(problem)) => Err(unreachable(problem)),
+            ExternalResult::Aws(AwsOutcome::Unreachable(problem)) => {
+                Err(external_unreachable(problem))
+            }
             _ => Err(UNREACHABLE),
         }
     }
@@ -207,9 +222,13 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the caller's token cannot hold a lease, or a quota is exceeded.
-    pub fn lend(&mut self, path: Path, ttl: Ttl) -> Result<Granted, Refusal> {
+    pub fn issue_fixed_lease(
+        &mut self,
+        path: Path,
+        ttl: Ttl,
+    ) -> Result<GrantedLease, RequestError> {
         let caller = self.caller.ok_or(TokenError::InvalidToken)?;
-        let plan = credential::lend_until_its_end(self.context, caller, path, ttl, self.random)?;
+        let plan = credential::grant_self_expiring(self.context, caller, path, ttl, self.random)?;
         self.txn.append(plan.txn);
         Ok(plan.response)
     }
@@ -219,27 +238,28 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the caller's token cannot hold a lease, or a quota is exceeded.
-    pub fn issue<M: Into<Making>>(
+    pub fn issue<M: Into<CreateCredential>>(
         &mut self,
         new: NewCredential<'_>,
-        making: impl FnOnce(&LeaseInfo) -> M,
-    ) -> Result<Granted, Refusal> {
+        create: impl FnOnce(&LeaseInfo) -> M,
+    ) -> Result<GrantedLease, RequestError> {
         let caller = self.caller.ok_or(TokenError::InvalidToken)?;
         let plan = credential::issue(self.context, caller, new, self.random)?;
         self.txn.append(plan.txn);
         let lease = &plan.response.info.id;
-        self.answers.follow_up(FollowUp::Issue(Box::new(Issue {
-            lease: self.context.view.barrier().name_chain(lease.segments()),
-            began: self.context.now,
-            making: making(&plan.response.info).into(),
-            request: None,
-        })));
+        self.calls
+            .follow_up(FollowUp::Issue(Box::new(PendingCredential {
+                lease: self.context.view.barrier().name_chain(lease.segments()),
+                started_at: self.context.now,
+                create: create(&plan.response.info).into(),
+                request: None,
+            })));
         Ok(plan.response)
     }
 
     /// Schedules external work for after the commit. The response waits for it.
     pub fn follow_up(&self, follow_up: FollowUp) {
-        self.answers.follow_up(follow_up);
+        self.calls.follow_up(follow_up);
     }
 
     /// Returns the raw request body, a JSON object.
@@ -266,8 +286,8 @@ impl<'a> Request<'a> {
     fn field<T>(
         &self,
         field: &Field,
-        read: impl FnOnce(&Field, &'a str) -> Result<T, Refusal>,
-    ) -> Result<Option<T>, Refusal> {
+        read: impl FnOnce(&Field, &'a str) -> Result<T, RequestError>,
+    ) -> Result<Option<T>, RequestError> {
         let value = self.body.value(field).filter(|value| *value != "null");
         value.map(|value| read(field, value)).transpose()
     }
@@ -276,7 +296,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn text(&self, field: &Field) -> Result<Option<String>, Refusal> {
+    pub fn text(&self, field: &Field) -> Result<Option<String>, RequestError> {
         self.field(field, Field::text)
     }
 
@@ -284,7 +304,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn secret(&self, field: &Field) -> Result<Option<Secret<String>>, Refusal> {
+    pub fn secret(&self, field: &Field) -> Result<Option<Secret<String>>, RequestError> {
         Ok(self.text(field)?.map(Secret::new))
     }
 
@@ -292,7 +312,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn number(&self, field: &Field) -> Result<Option<u64>, Refusal> {
+    pub fn number(&self, field: &Field) -> Result<Option<u64>, RequestError> {
         let value = self.body.value(field);
         value.map(|value| field.number(value)).transpose()
     }
@@ -301,7 +321,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn numbers(&self, field: &Field) -> Result<Option<Vec<u64>>, Refusal> {
+    pub fn numbers(&self, field: &Field) -> Result<Option<Vec<u64>>, RequestError> {
         self.field(field, Field::numbers)
     }
 
@@ -309,7 +329,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn boolean(&self, field: &Field) -> Result<Option<bool>, Refusal> {
+    pub fn boolean(&self, field: &Field) -> Result<Option<bool>, RequestError> {
         let value = self.body.value(field);
         value.map(|value| field.boolean(value)).transpose()
     }
@@ -318,7 +338,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn duration(&self, field: &Field) -> Result<Option<Ttl>, Refusal> {
+    pub fn duration(&self, field: &Field) -> Result<Option<Ttl>, RequestError> {
         self.field(field, Field::duration)
     }
 
@@ -326,7 +346,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn texts(&self, field: &Field) -> Result<Option<Vec<String>>, Refusal> {
+    pub fn texts(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
         self.field(field, Field::texts)
     }
 
@@ -334,7 +354,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn statements(&self, field: &Field) -> Result<Option<Vec<String>>, Refusal> {
+    pub fn statements(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
         self.field(field, Field::statements)
     }
 
@@ -342,7 +362,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn networks(&self, field: &Field) -> Result<Option<Cidrs>, Refusal> {
+    pub fn networks(&self, field: &Field) -> Result<Option<Cidrs>, RequestError> {
         self.field(field, Field::networks)
     }
 
@@ -350,7 +370,10 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn map(&self, field: &Field) -> Result<Option<BTreeMap<String, Option<String>>>, Refusal> {
+    pub fn map(
+        &self,
+        field: &Field,
+    ) -> Result<Option<BTreeMap<String, Option<String>>>, RequestError> {
         self.field(field, Field::entries)
     }
 
@@ -358,7 +381,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn object(&self, field: &Field) -> Result<Option<&'a str>, Refusal> {
+    pub fn object(&self, field: &Field) -> Result<Option<&'a str>, RequestError> {
         self.field(field, Field::object)
     }
 
@@ -366,7 +389,7 @@ impl<'a> Request<'a> {
     ///
     /// # Errors
     /// Fails if the value has the wrong type.
-    pub fn objects(&self, field: &Field) -> Result<Option<Vec<&'a str>>, Refusal> {
+    pub fn objects(&self, field: &Field) -> Result<Option<Vec<&'a str>>, RequestError> {
         self.field(field, Field::objects)
     }
 }

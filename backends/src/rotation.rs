@@ -3,15 +3,15 @@
 
 use tenure_core::{
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendKey, MountRecord, Txn},
     token::Context,
     types::{MountId, UnixMillis},
 };
 
 use crate::{
-    credentials::at_mount,
-    follow_up::{PasswordOf, Rotation, RotationOutcome},
+    credentials::with_mount_scope,
+    follow_up::{PasswordOwner, Rotation, RotationOutcome},
     postgres::PostgresServer,
     secrets::database,
 };
@@ -21,15 +21,15 @@ pub struct DuePasswords {
     /// The connection through which they are all rotated.
     pub server: PostgresServer,
     /// The connection and static roles that own the passwords.
-    pub of: Vec<PasswordOf>,
+    pub owners: Vec<PasswordOwner>,
 }
 
 /// Returns the mounts that may have passwords to rotate.
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, Refusal> {
-    let mounts = context.cache.mounts.of(context.view)?;
+pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let is_open = |mount: &&MountRecord| mount.backend == database::BACKEND.name && !mount.closing;
     Ok(mounts.filter(is_open).map(|mount| mount.id).collect())
@@ -44,8 +44,8 @@ pub fn due_passwords(
     context: Context<'_>,
     mount: MountId,
     after: Option<BackendKey>,
-) -> Result<(Vec<DuePasswords>, Option<BackendKey>), Refusal> {
-    let due = at_mount(context, mount, |scope| database::due(scope, after))?;
+) -> Result<(Vec<DuePasswords>, Option<BackendKey>), RequestError> {
+    let due = with_mount_scope(context, mount, |scope| database::due(scope, after))?;
     due.unwrap_or_else(|| Ok((Vec::new(), None)))
 }
 
@@ -55,11 +55,11 @@ pub fn due_passwords(
 /// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn begin_rotation(
     context: Context<'_>,
-    of: &PasswordOf,
+    owner: &PasswordOwner,
     random: &mut dyn Random,
-) -> Result<Option<(Txn, Rotation)>, Refusal> {
-    let begun = at_mount(context, of.mount, |scope| {
-        database::begin_due(scope, of, random)
+) -> Result<Option<(Txn, Rotation)>, RequestError> {
+    let begun = with_mount_scope(context, owner.mount, |scope| {
+        database::begin_due(scope, owner, random)
     })?;
     begun.unwrap_or(Ok(None))
 }
@@ -71,12 +71,12 @@ pub fn begin_rotation(
 /// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn finish_rotation(
     context: Context<'_>,
-    (of, began): (&PasswordOf, UnixMillis),
+    (owner, started_at): (&PasswordOwner, UnixMillis),
     outcome: RotationOutcome,
     random: &mut dyn Random,
-) -> Result<Option<Txn>, Refusal> {
-    let finished = at_mount(context, of.mount, |scope| {
-        database::finish(scope, (of, began), outcome, random)
+) -> Result<Option<Txn>, RequestError> {
+    let finished = with_mount_scope(context, owner.mount, |scope| {
+        database::finish(scope, (owner, started_at), outcome, random)
     })?;
     finished.unwrap_or(Ok(None))
 }

@@ -5,17 +5,17 @@ use tenure_core::{
     mount::{MountError, UseSecrets, route},
     policy::{Parameters, RequestParameters},
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{LoginRecord, MountRecord, Txn},
-    token::{Caller, Context, ErrorKind, Permit, TokenError, TokenParams, may_be_allowed},
+    token::{CallerToken, Context, ErrorKind, Permit, TokenError, TokenParams, may_be_allowed},
     types::Path,
 };
 
 use crate::{
-    backend::{self, Backend, Endpoint, Logins, Reply, Verb},
+    backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
+    external_call::ExternalCalls,
     fields::{self, Body},
     pattern::Capture,
-    question::Answers,
     request::{Page, Request, Scope},
     unsupported,
 };
@@ -26,10 +26,10 @@ pub struct Target<'a> {
     verb: Verb,
     data: &'a [u8],
     /// The resolved endpoint. A routing error is revealed only to an authorized caller.
-    found: Result<Found<'a>, Refusal>,
+    resolved: Result<ResolvedEndpoint<'a>, RequestError>,
 }
 
-struct Found<'a> {
+struct ResolvedEndpoint<'a> {
     mount: MountRecord,
     endpoint: &'static Endpoint,
     captures: Vec<Capture<'a>>,
@@ -44,7 +44,7 @@ pub struct Planned {
 }
 
 /// The permit was issued for a different request.
-const NOT_PERMITTED: Refusal = Refusal::new(
+const NOT_PERMITTED: RequestError = RequestError::new(
     ErrorKind::PermissionDenied,
     "PERMISSION_DENIED",
     "permission denied: a different request was authorized",
@@ -58,23 +58,23 @@ impl<'a> Target<'a> {
     /// Fails if the path is invalid or the state cannot be read.
     pub fn find(
         context: Context<'_>,
-        caller: &Caller,
+        caller: &CallerToken,
         path: &'a str,
         verb: Verb,
         data: &'a [u8],
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, RequestError> {
         let mut target = Self::parse(path, verb, data)?;
         // Skip routing for an unauthorized caller, so that timing does not reveal what is mounted.
         if !may_be_allowed(context, caller, target.repeated_actions())? {
             return Ok(target);
         }
-        target.follow(context, path);
+        target.resolve(context, path);
         if verb == Verb::Write
-            && let Ok(found) = &target.found
-            && let Some(exists) = found.endpoint.exists
+            && let Ok(resolved) = &target.resolved
+            && let Some(exists) = resolved.endpoint.exists
         {
             // If the check fails, the handler reports the error later.
-            let exists = exists(&found.scope(context, Some(caller))).unwrap_or(true);
+            let exists = exists(&resolved.scope(context, Some(caller))).unwrap_or(true);
             target.action.operation = verb.operation(exists);
         }
         Ok(target)
@@ -88,7 +88,7 @@ impl<'a> Target<'a> {
         data: &'a [u8],
     ) -> Option<Self> {
         let target = Self::route(context, path, verb, data).ok()?;
-        target.is_open().then_some(target)
+        target.is_unauthenticated().then_some(target)
     }
 
     fn route(
@@ -96,49 +96,57 @@ impl<'a> Target<'a> {
         path: &'a str,
         verb: Verb,
         data: &'a [u8],
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, RequestError> {
         let mut target = Self::parse(path, verb, data)?;
-        target.follow(context, path);
+        target.resolve(context, path);
         Ok(target)
     }
 
     /// Parses the path without resolving it.
-    fn parse(path: &'a str, verb: Verb, data: &'a [u8]) -> Result<Self, Refusal> {
+    fn parse(path: &'a str, verb: Verb, data: &'a [u8]) -> Result<Self, RequestError> {
         let path = Path::parse_logical(without_slash(path, verb));
         Ok(Self {
             action: UseSecrets {
                 operation: verb.operation(true),
                 root_protected: false,
-                path: path.map_err(|error| Refusal::argument("path", error))?,
+                path: path.map_err(|error| RequestError::argument("path", error))?,
             },
             verb,
             data,
-            found: Err(NOT_PERMITTED),
+            resolved: Err(NOT_PERMITTED),
         })
     }
 
     /// Resolves the path to a mount and endpoint.
-    fn follow(&mut self, context: Context<'_>, path: &'a str) {
+    fn resolve(&mut self, context: Context<'_>, path: &'a str) {
         let text = without_slash(path, self.verb);
-        self.found = Found::at(context, text, &self.action.path, self.verb);
-        let is_sudo = |found: &Found<'_>| found.endpoint.caller == backend::Caller::Sudo;
-        self.action.root_protected = self.found.as_ref().is_ok_and(is_sudo);
+        self.resolved = ResolvedEndpoint::resolve(context, text, &self.action.path, self.verb);
+        let is_sudo = |resolved: &ResolvedEndpoint<'_>| {
+            resolved.endpoint.caller == backend::EndpointAuth::Sudo
+        };
+        self.action.root_protected = self.resolved.as_ref().is_ok_and(is_sudo);
     }
 
-    fn is_open(&self) -> bool {
-        let found = self.found.as_ref();
-        found.is_ok_and(|found| found.endpoint.caller == backend::Caller::Anybody)
+    fn is_unauthenticated(&self) -> bool {
+        let resolved = self.resolved.as_ref();
+        resolved.is_ok_and(|resolved| {
+            resolved.endpoint.caller == backend::EndpointAuth::Unauthenticated
+        })
     }
 
     /// Returns whether a standby can serve a write to this path.
-    pub fn is_anywhere(context: Context<'_>, path: &str) -> bool {
+    pub fn runs_on_standby(context: Context<'_>, path: &str) -> bool {
         let target = Target::route(context, path, Verb::Write, &[]);
-        target.is_ok_and(|target| target.found.is_ok_and(|found| found.endpoint.anywhere))
+        target.is_ok_and(|target| {
+            target
+                .resolved
+                .is_ok_and(|resolved| resolved.endpoint.runs_on_standby)
+        })
     }
 
     /// Returns the mount that serves the path, if any.
     pub fn mount(&self) -> Option<&MountRecord> {
-        self.found.as_ref().ok().map(|found| &found.mount)
+        self.resolved.as_ref().ok().map(|resolved| &resolved.mount)
     }
 
     /// Returns the target of a permit. A write keeps the operation, create or update, that the
@@ -151,7 +159,7 @@ impl<'a> Target<'a> {
         path: &'a str,
         verb: Verb,
         data: &'a [u8],
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, RequestError> {
         let mut target = Self::route(permit.context(), path, verb, data)?;
         match target.repeated_actions().contains(permit.action()) {
             true => target.action = permit.action().clone(),
@@ -189,13 +197,13 @@ impl<'a> Target<'a> {
         permit: &Permit<'_, UseSecrets>,
         page: Page<'_>,
         random: &mut dyn Random,
-        answers: &Answers,
-    ) -> Result<Planned, Refusal> {
+        calls: &ExternalCalls,
+    ) -> Result<Planned, RequestError> {
         if *permit.action() != self.action {
             return Err(NOT_PERMITTED);
         }
         let caller = Some(permit.caller());
-        self.plan(permit.context(), caller, page, random, answers)
+        self.plan(permit.context(), caller, page, random, calls)
     }
 
     /// Plans a request that needs no token.
@@ -206,50 +214,50 @@ impl<'a> Target<'a> {
         &self,
         context: Context<'_>,
         random: &mut dyn Random,
-        answers: &Answers,
-    ) -> Result<Planned, Refusal> {
-        match self.is_open() {
+        calls: &ExternalCalls,
+    ) -> Result<Planned, RequestError> {
+        match self.is_unauthenticated() {
             true => {
-                let planned = self.plan(context, None, Page::default(), random, answers);
-                planned.map_err(|refusal| self.worded(refusal))
+                let planned = self.plan(context, None, Page::default(), random, calls);
+                planned.map_err(|error| self.login_error(error))
             }
             false => Err(TokenError::InvalidToken.into()),
         }
     }
 
     /// Replaces an invalid credentials error with the auth method's uniform login error.
-    pub fn worded(&self, refusal: impl Into<Refusal>) -> Refusal {
-        let (refusal, logins) = (refusal.into(), self.mount().and_then(Logins::of));
+    pub fn login_error(&self, error: impl Into<RequestError>) -> RequestError {
+        let (error, logins) = (error.into(), self.mount().and_then(LoginSupport::for_mount));
         match logins {
-            Some(logins) if refusal.reason == TokenError::WrongCredentials.reason() => {
+            Some(logins) if error.reason == TokenError::WrongCredentials.reason() => {
                 logins.refusal.clone()
             }
-            _ => refusal,
+            _ => error,
         }
     }
 
     fn plan(
         &self,
         context: Context<'_>,
-        caller: Option<&Caller>,
+        caller: Option<&CallerToken>,
         page: Page<'_>,
         random: &mut dyn Random,
-        answers: &Answers,
-    ) -> Result<Planned, Refusal> {
+        calls: &ExternalCalls,
+    ) -> Result<Planned, RequestError> {
         let body = Body::read(self.data)?;
-        let found = self.found.as_ref().map_err(Refusal::clone)?;
+        let resolved = self.resolved.as_ref().map_err(RequestError::clone)?;
         let sent = body.fields().iter().map(|(name, value)| (&**name, *value));
-        let ignored = found.endpoint.ignored_fields(sent)?;
-        body.check(found.endpoint.fields)?;
+        let ignored = resolved.endpoint.ignored_fields(sent)?;
+        body.check(resolved.endpoint.fields)?;
         let mut request = Request {
-            scope: found.scope(context, caller),
+            scope: resolved.scope(context, caller),
             page,
             txn: Txn::default(),
             random,
             body: &body,
-            answers,
+            calls,
         };
-        let mut reply = (found.endpoint.run)(&mut request)?;
+        let mut reply = (resolved.endpoint.run)(&mut request)?;
         reply
             .warnings
             .extend(unsupported::warning("fields", &ignored));
@@ -263,7 +271,7 @@ impl<'a> Target<'a> {
 /// Strips the optional trailing slash from a list path.
 fn without_slash(path: &str, verb: Verb) -> &str {
     match path.strip_suffix('/') {
-        Some(folder) if verb.is_list() => folder,
+        Some(prefix) if verb.is_list() => prefix,
         _ => path,
     }
 }
@@ -274,16 +282,16 @@ fn without_slash(path: &str, verb: Verb) -> &str {
 /// # Errors
 /// Fails if the auth method no longer accepts the user. The error must be ignored if `calls` has a
 /// pending external call.
-pub fn judge_login(
+pub fn renew_login(
     context: Context<'_>,
     login: &LoginRecord,
     random: &mut dyn Random,
-    answers: &Answers,
-) -> Result<Option<TokenParams>, Refusal> {
-    let mounts = context.cache.mounts.of(context.view)?;
+    calls: &ExternalCalls,
+) -> Result<Option<TokenParams>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|mount| mount.id == login.mount);
-    let (Some(mount), Some(logins)) = (mount, mount.and_then(Logins::of)) else {
+    let (Some(mount), Some(logins)) = (mount, mount.and_then(LoginSupport::for_mount)) else {
         return Ok(None);
     };
     let body = Body::read(&[])?;
@@ -298,29 +306,37 @@ pub fn judge_login(
         txn: Txn::default(),
         random,
         body: &body,
-        answers,
+        calls,
     };
-    let said = (logins.renew)(&mut request, login.renewal.expose())?;
-    Ok(Some(said.terms))
+    let renewed = (logins.renew)(&mut request, login.renewal.expose())?;
+    Ok(Some(renewed.token_params))
 }
 
 /// Provides the parameters that policy constraints check, as the endpoint interprets them.
 impl RequestParameters for Target<'_> {
     fn parameters(&self) -> Parameters<'_> {
-        let declared = self.found.as_ref().map(|found| found.endpoint.fields);
+        let declared = self
+            .resolved
+            .as_ref()
+            .map(|resolved| resolved.endpoint.fields);
         fields::parameters(self.data, declared.unwrap_or_default())
     }
 }
 
-impl<'a> Found<'a> {
+impl<'a> ResolvedEndpoint<'a> {
     /// Follows a path, which is also given as text.
-    fn at(context: Context<'_>, text: &'a str, path: &Path, verb: Verb) -> Result<Self, Refusal> {
+    fn resolve(
+        context: Context<'_>,
+        text: &'a str,
+        path: &Path,
+        verb: Verb,
+    ) -> Result<Self, RequestError> {
         let route = route(context, path)?;
-        let above = path.segments().count().saturating_sub(route.below.len());
-        let below: Vec<_> = text.split('/').skip(above).collect();
+        let mount_depth = path.segments().count().saturating_sub(route.subpath.len());
+        let segments: Vec<_> = text.split('/').skip(mount_depth).collect();
         // A newer node may have mounted it.
-        let backend = Backend::of(&route.mount).ok_or(MountError::NotFound)?;
-        let (endpoint, captures) = backend.endpoint(verb, &below)?;
+        let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
+        let (endpoint, captures) = backend.endpoint(verb, &segments)?;
         Ok(Self {
             mount: route.mount,
             endpoint,
@@ -328,7 +344,7 @@ impl<'a> Found<'a> {
         })
     }
 
-    fn scope<'s>(&'s self, context: Context<'s>, caller: Option<&'s Caller>) -> Scope<'s> {
+    fn scope<'s>(&'s self, context: Context<'s>, caller: Option<&'s CallerToken>) -> Scope<'s> {
         Scope {
             context,
             caller,

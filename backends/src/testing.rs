@@ -7,30 +7,30 @@ use tenure_core::{
     barrier::{Barrier, Keyring},
     cache::Cache,
     mount::{self, ManageMounts, NewMount},
-    policy::{Operation, key_of_policy},
+    policy::{Operation, policy_key},
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{Mounts, Policies, PolicyRecord, RoleTokenType, Row, Table, Txn, View, range_of},
     testing::{MemoryStore, TestRandom},
     token::{
-        self, Caller, Context, CreatedToken, Plan, Renew, Renewed, Revocations, TokenError,
-        TtlConfig, authorize, authorize_with, identify,
+        self, CallerToken, Context, CreatedToken, Plan, Renew, RenewedToken, Revocations,
+        TokenError, TtlConfig, authorize, authorize_with, identify,
     },
     types::{Path, PolicyName, PolicySet, TokenId, Ttl, TtlRequest, UnixMillis},
 };
 
 use crate::{
     Backend, FailedLogins, Login, Page, Reply, Target, Verb,
-    aws::{AwsAnswer, AwsCall},
-    judge_login, lock,
-    postgres::PostgresAnswer,
-    question::{Answer, Answers, HttpsRequest, Question, ServiceAccount},
-    run_periodic,
+    aws::{AwsCall, AwsOutcome},
+    external_call::{ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount},
+    lock,
+    postgres::PostgresOutcome,
+    renew_login, run_periodic,
     secrets::kv::{V1, V2},
 };
 
 /// The policy that test tokens other than root have, in addition to `default`.
-const MAKER: &str = r#"path "auth/token/create" { capabilities = ["update"] }"#;
+const CREATE_TOKEN_POLICY: &str = r#"path "auth/token/create" { capabilities = ["update"] }"#;
 
 /// An operation on a path.
 #[derive(Clone, Copy)]
@@ -51,7 +51,7 @@ pub enum TestRequest<'a> {
 
 impl<'a> TestRequest<'a> {
     /// Creates a request for the given verb.
-    pub fn of(verb: Verb, data: &'a [u8]) -> Self {
+    pub fn from_verb(verb: Verb, data: &'a [u8]) -> Self {
         match verb {
             Verb::Read => Self::Read(data),
             Verb::Write => Self::Write(data),
@@ -77,25 +77,31 @@ impl<'a> TestRequest<'a> {
 /// Routes, authorizes and plans a request that makes no external calls.
 pub fn plan(
     context: Context<'_>,
-    caller: &Caller,
+    caller: &CallerToken,
     path: &str,
-    ask: TestRequest<'_>,
+    request: TestRequest<'_>,
     random: &mut dyn Random,
-) -> Result<Plan<Reply>, Refusal> {
-    plan_with(context, caller, (path, ask), random, &Answers::default())
+) -> Result<Plan<Reply>, RequestError> {
+    plan_with(
+        context,
+        caller,
+        (path, request),
+        random,
+        &ExternalCalls::default(),
+    )
 }
 
 fn plan_with(
     context: Context<'_>,
-    caller: &Caller,
-    (path, ask): (&str, TestRequest<'_>),
+    caller: &CallerToken,
+    (path, request): (&str, TestRequest<'_>),
     random: &mut dyn Random,
-    answers: &Answers,
-) -> Result<Plan<Reply>, Refusal> {
-    let (verb, data, page) = ask.parts();
+    calls: &ExternalCalls,
+) -> Result<Plan<Reply>, RequestError> {
+    let (verb, data, page) = request.parts();
     let target = Target::find(context, caller, path, verb, data)?;
     let permit = authorize_with(context, caller, target.action(), &target)?;
-    let planned = target.run(&permit, page, random, answers)?;
+    let planned = target.run(&permit, page, random, calls)?;
     Ok(Plan {
         txn: planned.txn,
         response: planned.reply,
@@ -116,23 +122,23 @@ pub struct TestCluster {
     /// The client address of requests.
     pub remote: Option<IpAddr>,
     /// The result of every database call.
-    pub database: PostgresAnswer,
+    pub database: PostgresOutcome,
     /// The mock for HTTPS calls.
-    pub other_system: OtherSystem,
+    pub https_mock: HttpsMock,
     /// The service account of the node's pod.
     pub service_account: Option<ServiceAccount>,
     /// The mock for AWS calls.
-    pub aws: Box<dyn Fn(&AwsCall) -> AwsAnswer>,
+    pub aws: Box<dyn Fn(&AwsCall) -> AwsOutcome>,
 }
 
 /// A mock HTTPS server. Returns a status and body, or `None` if it is unreachable.
-pub type OtherSystem = Box<dyn Fn(&HttpsRequest) -> Option<(u16, Value)>>;
+pub type HttpsMock = Box<dyn Fn(&HttpsRequest) -> Option<(u16, Value)>>;
 
 impl TestCluster {
     pub fn new(seed: u64) -> Self {
         let mut random = TestRandom::new(seed);
         let keyring = Keyring::generate(UnixMillis::new(0), &mut random);
-        let mut world = Self {
+        let mut cluster = Self {
             store: MemoryStore::default(),
             barrier: Barrier::new(&keyring).unwrap(),
             revocations: Revocations::default(),
@@ -143,22 +149,22 @@ impl TestCluster {
             root: TokenId::parse("hvs.none").unwrap(),
             failed_logins: Arc::default(),
             remote: None,
-            database: PostgresAnswer::Done,
-            other_system: Box::new(|_| None),
+            database: PostgresOutcome::Done,
+            https_mock: Box::new(|_| None),
             service_account: None,
-            aws: Box::new(|_| AwsAnswer::Unreachable("connection refused".to_owned())),
+            aws: Box::new(|_| AwsOutcome::Unreachable("connection refused".to_owned())),
         };
-        world.write_policy("maker", MAKER);
-        let root = world.commit(|context, random| token::create_root(context, None, random));
-        world.root = root.unwrap().id;
-        world
+        cluster.write_policy("maker", CREATE_TOKEN_POLICY);
+        let root = cluster.commit(|context, random| token::create_root(context, None, random));
+        cluster.root = root.unwrap().id;
+        cluster
     }
 
     /// Creates a cluster with the given kv version mounted at `kv`.
     pub fn with_kv(seed: u64, version: u32) -> Self {
-        let mut world = Self::new(seed);
-        world.mount("kv", [&V1, &V2][version as usize - 1]);
-        world
+        let mut cluster = Self::new(seed);
+        cluster.mount("kv", [&V1, &V2][version as usize - 1]);
+        cluster
     }
 
     pub fn commit<T, E>(
@@ -172,7 +178,7 @@ impl TestCluster {
             ttl: &self.ttl,
             cache: &self.cache,
             now: self.now,
-            sent: &(),
+            parameters: &(),
             remote: self.remote,
             wrap_ttl: None,
         };
@@ -184,7 +190,7 @@ impl TestCluster {
 
     pub fn write_policy(&mut self, name: &str, text: &str) {
         let name = PolicyName::parse(name).unwrap();
-        let key = key_of_policy(&self.barrier, &name);
+        let key = policy_key(&self.barrier, &name);
         let text = text.to_owned();
         let (mut txn, record) = (Txn::default(), PolicyRecord { name, text });
         txn.insert::<Policies>(&self.barrier, &key, &record, &mut self.random)
@@ -205,7 +211,7 @@ impl TestCluster {
                 default_ttl: None,
                 max_ttl: None,
                 token_type: RoleTokenType::default(),
-                audit: tenure_core::state::AuditedInClear::default(),
+                audit: tenure_core::state::AuditNonHmacKeys::default(),
                 attributes: Default::default(),
             };
             let action = ManageMounts::Mount(new.path.clone());
@@ -220,71 +226,73 @@ impl TestCluster {
         self.commit(|context, random| {
             let caller = identify(context, &root)?;
             let permit = authorize(context, &caller, ManageMounts::Tune(at.clone()))?;
-            let change = mount::Change {
+            let change = mount::MountChange {
                 options: version(2),
-                ..mount::Change::default()
+                ..mount::MountChange::default()
             };
             mount::tune(&permit, &at, change, random)
         })
         .unwrap();
     }
 
-    pub fn ask_as(
+    pub fn request_as(
         &mut self,
         token: &TokenId,
         path: &str,
-        ask: TestRequest<'_>,
-    ) -> Result<Reply, Refusal> {
-        self.answering(|context, random, answers| {
+        request: TestRequest<'_>,
+    ) -> Result<Reply, RequestError> {
+        self.execute(|context, random, calls| {
             let caller = identify(context, token)?;
-            plan_with(context, &caller, (path, ask), random, answers)
+            plan_with(context, &caller, (path, request), random, calls)
         })
     }
 
     /// Plans and commits a request, executing its external calls. Also counts failed logins and
     /// locks users.
-    pub fn answering<T>(
+    pub fn execute<T>(
         &mut self,
-        run: impl Fn(Context<'_>, &mut dyn Random, &Answers) -> Result<Plan<T>, Refusal>,
-    ) -> Result<T, Refusal> {
-        let mut answers = Answers::new(Arc::clone(&self.failed_logins));
+        run: impl Fn(Context<'_>, &mut dyn Random, &ExternalCalls) -> Result<Plan<T>, RequestError>,
+    ) -> Result<T, RequestError> {
+        let mut calls = ExternalCalls::new(Arc::clone(&self.failed_logins));
         loop {
-            let done = self.commit(|context, random| run(context, random, &answers));
-            if let Some(question) = answers.take_open() {
-                let answer = match &question {
-                    Question::Compute { work, input } => Answer::Computed((work.run)(input)),
-                    Question::ComputeParts { work, inputs } => {
+            let done = self.commit(|context, random| run(context, random, &calls));
+            if let Some(external_call) = calls.take_pending() {
+                let result = match &external_call {
+                    ExternalCall::Compute { work, input } => {
+                        ExternalResult::Computed((work.run)(input))
+                    }
+                    ExternalCall::ComputeParts { work, inputs } => {
                         let outputs = inputs.iter().map(|input| (work.run)(input));
-                        Answer::ComputedParts(outputs.collect())
+                        ExternalResult::ComputedParts(outputs.collect())
                     }
-                    Question::Https(request) => match (self.other_system)(request) {
+                    ExternalCall::Https(request) => match (self.https_mock)(request) {
                         Some((status, body)) => {
-                            Answer::Https(status, body.to_string().into_bytes().into())
+                            ExternalResult::Https(status, body.to_string().into_bytes().into())
                         }
-                        None => Answer::Unreachable,
+                        None => ExternalResult::Unreachable,
                     },
-                    Question::ServiceAccount => {
-                        Answer::ServiceAccount(self.service_account.clone())
+                    ExternalCall::ServiceAccount => {
+                        ExternalResult::ServiceAccount(self.service_account.clone())
                     }
-                    Question::Postgres(_) => Answer::Postgres(self.database.clone()),
-                    Question::Aws(call) => Answer::Aws((self.aws)(call)),
-                    Question::Note(note) => {
+                    ExternalCall::Postgres(_) => ExternalResult::Postgres(self.database.clone()),
+                    ExternalCall::Aws(call) => ExternalResult::Aws((self.aws)(call)),
+                    ExternalCall::WriteIntent(intent) => {
                         self.commit(|context, random| {
-                            let txn = note.plan(context, random)?;
-                            Ok::<_, Refusal>(Plan { txn, response: () })
+                            let txn = intent.plan(context, random)?;
+                            Ok::<_, RequestError>(Plan { txn, response: () })
                         })?;
-                        note.written()
+                        intent.committed_result()
                     }
                 };
-                answers.add(question, answer);
+                calls.add(external_call, result);
                 continue;
             }
-            let refusal = done.as_ref().err().map(|refusal| refusal.reason);
-            if let Some(claim) = answers.ended(refusal, self.now) {
+            let error = done.as_ref().err().map(|error| error.reason);
+            if let Some(claim) = calls.record_outcome(error, self.now) {
                 let failed = Arc::clone(&self.failed_logins);
                 let locked = self.commit(|context, random| {
                     let txn = lock(context, &claim, &failed, random)?;
-                    Ok::<_, Refusal>(Plan { txn, response: () })
+                    Ok::<_, RequestError>(Plan { txn, response: () })
                 });
                 locked.unwrap();
                 failed.forget(claim.hash);
@@ -304,8 +312,8 @@ impl TestCluster {
                 after: &after,
                 limit: 2,
             };
-            let done = self.answering(|context, random, answers| {
-                let planned = run_periodic(context, mount, page, random, answers)?;
+            let done = self.execute(|context, random, calls| {
+                let planned = run_periodic(context, mount, page, random, calls)?;
                 Ok(Plan {
                     txn: planned.txn,
                     response: planned.reply.next_page,
@@ -319,91 +327,91 @@ impl TestCluster {
     }
 
     /// Logs in and returns the new token.
-    pub fn log_in(&mut self, path: &str, data: Value) -> Result<CreatedToken, Refusal> {
+    pub fn log_in(&mut self, path: &str, data: Value) -> Result<CreatedToken, RequestError> {
         let data = data.to_string();
-        self.answering(|context, random, answers| {
+        self.execute(|context, random, calls| {
             let target = Target::find_unauthenticated(context, path, Verb::Write, data.as_bytes());
             let target = target.ok_or(TokenError::InvalidToken)?;
-            let mut run = target.run_unauthenticated(context, random, answers)?;
+            let mut run = target.run_unauthenticated(context, random, calls)?;
             let Login {
                 alias,
-                terms,
+                token_params: terms,
                 renewal,
             } = run.reply.login.take().unwrap();
             let mount = target.mount().unwrap();
-            let made = token::login(context, mount, path, &alias, terms, renewal, random);
-            let made = made.map_err(|error| target.worded(error))?;
-            run.txn.append(made.txn);
+            let created = token::login(context, mount, path, &alias, terms, renewal, random);
+            let created = created.map_err(|error| target.login_error(error))?;
+            run.txn.append(created.txn);
             Ok(Plan {
                 txn: run.txn,
-                response: made.response,
+                response: created.response,
             })
         })
     }
 
     /// Renews a token as `renew-self` does.
-    pub fn renew(&mut self, token: &TokenId) -> Result<Renewed, Refusal> {
-        self.answering(|context, random, answers| {
+    pub fn renew(&mut self, token: &TokenId) -> Result<RenewedToken, RequestError> {
+        self.execute(|context, random, calls| {
             let caller = identify(context, token)?;
-            let renewal = Renew(token::Target::Caller, TtlRequest::Default);
+            let renewal = Renew(token::TokenTarget::Caller, TtlRequest::Default);
             let permit = authorize(context, &caller, renewal)?;
-            let verdict = match token::login_of(&permit)? {
-                Some(login) => judge_login(context, &login, random, answers)?,
+            let params = match token::login_to_renew(&permit)? {
+                Some(login) => renew_login(context, &login, random, calls)?,
                 None => None,
             };
-            Ok(token::renew(&permit, verdict, random)?)
+            Ok(token::renew(&permit, params, random)?)
         })
     }
 
-    pub fn ask(&mut self, path: &str, ask: TestRequest<'_>) -> Result<Reply, Refusal> {
+    pub fn request(&mut self, path: &str, request: TestRequest<'_>) -> Result<Reply, RequestError> {
         let root = self.root.clone();
-        self.ask_as(&root, path, ask)
+        self.request_as(&root, path, request)
     }
 
-    pub fn write(&mut self, path: &str, data: Value) -> Result<Value, Refusal> {
+    pub fn write(&mut self, path: &str, data: Value) -> Result<Value, RequestError> {
         let data = data.to_string();
-        self.ask(path, TestRequest::Write(data.as_bytes()))
-            .map(shown)
+        self.request(path, TestRequest::Write(data.as_bytes()))
+            .map(reply_json)
     }
 
-    pub fn patch(&mut self, path: &str, data: Value) -> Result<Value, Refusal> {
+    pub fn patch(&mut self, path: &str, data: Value) -> Result<Value, RequestError> {
         let data = data.to_string();
-        self.ask(path, TestRequest::Patch(data.as_bytes()))
-            .map(shown)
+        self.request(path, TestRequest::Patch(data.as_bytes()))
+            .map(reply_json)
     }
 
-    pub fn read_with(&mut self, path: &str, parameters: Value) -> Result<Reply, Refusal> {
+    pub fn read_with(&mut self, path: &str, parameters: Value) -> Result<Reply, RequestError> {
         let parameters = parameters.to_string();
-        self.ask(path, TestRequest::Read(parameters.as_bytes()))
+        self.request(path, TestRequest::Read(parameters.as_bytes()))
     }
 
     /// Returns the data of a read, including that of a deleted version.
-    pub fn read(&mut self, path: &str) -> Result<Value, Refusal> {
-        self.read_with(path, json!({})).map(shown)
+    pub fn read(&mut self, path: &str) -> Result<Value, RequestError> {
+        self.read_with(path, json!({})).map(reply_json)
     }
 
-    pub fn delete(&mut self, path: &str) -> Result<(), Refusal> {
-        self.ask(path, TestRequest::Delete).map(drop)
+    pub fn delete(&mut self, path: &str) -> Result<(), RequestError> {
+        self.request(path, TestRequest::Delete).map(drop)
     }
 
     /// Returns all names, sorted, fetching two per page.
-    pub fn list(&mut self, path: &str) -> Result<Vec<String>, Refusal> {
+    pub fn list(&mut self, path: &str) -> Result<Vec<String>, RequestError> {
         self.pages(path, |after| TestRequest::List(after, 2))
     }
 
     /// Like `list`, but recursive.
-    pub fn scan(&mut self, path: &str) -> Result<Vec<String>, Refusal> {
+    pub fn scan(&mut self, path: &str) -> Result<Vec<String>, RequestError> {
         self.pages(path, |after| TestRequest::Scan(after, 2))
     }
 
     fn pages(
         &mut self,
         path: &str,
-        ask: impl Fn(&str) -> TestRequest<'_>,
-    ) -> Result<Vec<String>, Refusal> {
+        request: impl Fn(&str) -> TestRequest<'_>,
+    ) -> Result<Vec<String>, RequestError> {
         let (mut names, mut after) = (Vec::new(), String::new());
         loop {
-            let page = self.ask(path, ask(&after))?;
+            let page = self.request(path, request(&after))?;
             names.extend(page.keys);
             after = page.next_page;
             if after.is_empty() {
@@ -420,7 +428,7 @@ impl TestCluster {
         let operation = self.commit(|context, _| {
             let caller = identify(context, &root)?;
             let target = Target::find(context, &caller, path, Verb::Write, &[])?;
-            Ok::<_, Refusal>(Plan {
+            Ok::<_, RequestError>(Plan {
                 txn: Txn::default(),
                 response: target.action().operation,
             })
@@ -449,7 +457,7 @@ impl TestCluster {
         view.scan::<T>(range_of::<T>(&[]), 100_000).unwrap()
     }
 
-    pub fn pass(&mut self, seconds: u64) {
+    pub fn advance_seconds(&mut self, seconds: u64) {
         self.now = self.now.saturating_add(Ttl::from_seconds(seconds).unwrap());
     }
 }
@@ -458,16 +466,16 @@ fn version(number: u32) -> BTreeMap<String, String> {
     [("version".to_owned(), number.to_string())].into()
 }
 
-pub fn shown(reply: Reply) -> Value {
+pub fn reply_json(reply: Reply) -> Value {
     match reply.data.is_empty() {
         true => Value::Null,
         false => serde_json::from_slice(&reply.data).unwrap(),
     }
 }
 
-pub fn reason<T>(result: Result<T, Refusal>) -> &'static str {
+pub fn reason<T>(result: Result<T, RequestError>) -> &'static str {
     match result {
         Ok(_) => "OK",
-        Err(refusal) => refusal.reason,
+        Err(error) => error.reason,
     }
 }

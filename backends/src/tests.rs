@@ -7,16 +7,16 @@ use tenure_core::{
     mount::{self, ManageMounts, PASSWORD_POLICIES},
     policy::Operation,
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{MountRecord, Mounts, Txn},
     token::{Context, Plan, allowed, authorize, authorize_with, identify},
     types::{Path, TokenId},
 };
 
 use crate::{
-    ALL, Backend, Caller, Endpoint, Kind, Page, Target, Verb,
+    ALL, Backend, Endpoint, EndpointAuth, MountKind, Page, Target, Verb,
+    external_call::ExternalCalls,
     fields::{Field, FieldKind},
-    question::Answers,
     testing::*,
 };
 
@@ -32,38 +32,40 @@ const VERBS: [Verb; 6] = [
 ];
 
 /// Returns a cluster with the backend mounted, and the mount path.
-fn with(backend: &'static Backend) -> (TestCluster, String) {
-    let mut world = TestCluster::new(1);
-    let at = match backend.kind {
-        _ if backend.name == "password-policy" => return (world, PASSWORD_POLICIES.to_owned()),
-        _ if backend.built_in => return (world, backend.name.to_owned()),
-        Kind::Secrets => "m/n".to_owned(),
-        Kind::Auth => "auth/m".to_owned(),
+fn cluster_with(backend: &'static Backend) -> (TestCluster, String) {
+    let mut cluster = TestCluster::new(1);
+    let mount_path = match backend.kind {
+        _ if backend.name == "password-policy" => return (cluster, PASSWORD_POLICIES.to_owned()),
+        _ if backend.built_in => return (cluster, backend.name.to_owned()),
+        MountKind::Secrets => "m/n".to_owned(),
+        MountKind::Auth => "auth/m".to_owned(),
     };
-    world.mount(&at, backend);
-    (world, at)
+    cluster.mount(&mount_path, backend);
+    (cluster, mount_path)
 }
 
 /// Calls `check` for every endpoint that requires a token, with a matching path.
-fn each(mut check: impl FnMut(&mut TestCluster, &'static Endpoint, &str)) {
+fn for_each_endpoint(mut check: impl FnMut(&mut TestCluster, &'static Endpoint, &str)) {
     for backend in ALL {
         for endpoint in backend.endpoints {
-            if endpoint.caller != Caller::Anybody {
-                let (mut world, at) = with(backend);
-                check(&mut world, endpoint, &path(&at, endpoint));
+            if endpoint.caller != EndpointAuth::Unauthenticated {
+                let (mut cluster, mount_path) = cluster_with(backend);
+                check(&mut cluster, endpoint, &path(&mount_path, endpoint));
             }
         }
     }
 }
 
-fn path(at: &str, endpoint: &Endpoint) -> String {
+fn path(mount_path: &str, endpoint: &Endpoint) -> String {
     let segments = endpoint.path.split('/').map(|part| match part {
         part if part.ends_with("...}") => "a/b",
         part if part.starts_with('{') => "a",
         part => part,
     });
     let below = segments.collect::<Vec<_>>().join("/");
-    format!("{at}/{below}").trim_end_matches('/').to_owned()
+    format!("{mount_path}/{below}")
+        .trim_end_matches('/')
+        .to_owned()
 }
 
 fn takes_data(verb: Verb) -> bool {
@@ -71,7 +73,7 @@ fn takes_data(verb: Verb) -> bool {
 }
 
 /// Returns a valid value for the field.
-fn good(field: &Field) -> Value {
+fn valid_value(field: &Field) -> Value {
     match field.kind {
         FieldKind::Text => json!(CANARY),
         FieldKind::Number => json!(0),
@@ -87,7 +89,7 @@ fn good(field: &Field) -> Value {
 }
 
 /// Returns invalid values for the field.
-fn bad(field: &Field) -> Vec<Value> {
+fn invalid_values(field: &Field) -> Vec<Value> {
     match field.kind {
         FieldKind::Text | FieldKind::Texts | FieldKind::Statements => {
             vec![json!({CANARY: CANARY}), json!([[CANARY]])]
@@ -104,27 +106,33 @@ fn data_without(endpoint: &Endpoint, left_out: &str) -> Value {
     let fields = fields.filter(|field| field.name != left_out);
     Value::Object(
         fields
-            .map(|field| (field.name.to_owned(), good(field)))
+            .map(|field| (field.name.to_owned(), valid_value(field)))
             .collect(),
     )
 }
 
 /// The reason and message of an error, or `None` on success.
-type Refused = Option<(&'static str, String)>;
+type ErrorSummary = Option<(&'static str, String)>;
 
-fn ask(world: &mut TestCluster, token: &TokenId, path: &str, verb: Verb, data: &Value) -> Refused {
+fn send(
+    cluster: &mut TestCluster,
+    token: &TokenId,
+    path: &str,
+    verb: Verb,
+    data: &Value,
+) -> ErrorSummary {
     let data = data.to_string();
-    let asked = world.ask_as(token, path, TestRequest::of(verb, data.as_bytes()));
-    let Err(refusal) = asked else {
+    let result = cluster.request_as(token, path, TestRequest::from_verb(verb, data.as_bytes()));
+    let Err(error) = result else {
         return None;
     };
-    let shown = format!("{refusal} {refusal:?}");
-    assert!(!shown.contains(CANARY), "{path}: {shown}");
-    Some((refusal.reason, refusal.to_string()))
+    let message = format!("{error} {error:?}");
+    assert!(!message.contains(CANARY), "{path}: {message}");
+    Some((error.reason, error.to_string()))
 }
 
-fn is_denied(refused: &Refused) -> bool {
-    matches!(refused, Some(("PERMISSION_DENIED" | "SUDO_REQUIRED", _)))
+fn is_denied(rejected: &ErrorSummary) -> bool {
+    matches!(rejected, Some(("PERMISSION_DENIED" | "SUDO_REQUIRED", _)))
 }
 
 #[test]
@@ -143,7 +151,10 @@ fn tables_are_well_formed() {
             );
             let parts: Vec<_> = path.split('/').collect();
             let rest = parts.iter().position(|part| part.ends_with("...}"));
-            assert!(rest.is_none_or(|at| at + 1 == parts.len()), "{name} {path}");
+            assert!(
+                rest.is_none_or(|index| index + 1 == parts.len()),
+                "{name} {path}"
+            );
             if !takes_data(endpoint.verb) {
                 assert!(
                     endpoint.fields.is_empty(),
@@ -155,10 +166,10 @@ fn tables_are_well_formed() {
             for field in endpoint.fields {
                 is_sentence(field.help);
             }
-            if endpoint.caller == Caller::Anybody {
+            if endpoint.caller == EndpointAuth::Unauthenticated {
                 assert_eq!(
                     backend.kind,
-                    Kind::Auth,
+                    MountKind::Auth,
                     "{name} {path}: only logins need no token"
                 );
             }
@@ -175,7 +186,7 @@ fn tables_are_well_formed() {
         for path in paths {
             assert!(backend.help_text().contains(path));
             let help = backend.path_help_text(path).unwrap();
-            for endpoint in backend.at(path) {
+            for endpoint in backend.endpoints_at(path) {
                 let verb = format!("{}: ", endpoint.verb.name());
                 assert!(help.contains(&verb), "{name} {path}");
                 let fields = endpoint.fields.iter();
@@ -186,19 +197,19 @@ fn tables_are_well_formed() {
 }
 
 #[test]
-fn nothing_is_done_without_the_capability_for_it() {
-    each(|world, endpoint, path| {
-        let token = world.child();
+fn every_endpoint_requires_its_capability() {
+    for_each_endpoint(|cluster, endpoint, path| {
+        let token = cluster.child();
         let data = data_without(endpoint, "");
-        let mut asked_with = |capabilities: &str| {
+        let mut send_with = |capabilities: &str| {
             let policy = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");
-            world.write_policy("maker", &policy);
-            ask(world, &token, path, endpoint.verb, &data)
+            cluster.write_policy("maker", &policy);
+            send(cluster, &token, path, endpoint.verb, &data)
         };
         let names = |operations: &[Operation]| {
             let names = operations
                 .iter()
-                .map(|one| format!("{:?}", one.needs().as_str()));
+                .map(|one| format!("{:?}", one.required_capability().as_str()));
             names.collect::<Vec<_>>()
         };
         let needed = endpoint.verb.operation(endpoint.exists.is_none());
@@ -215,48 +226,49 @@ fn nothing_is_done_without_the_capability_for_it() {
             .into_iter()
             .partition(|name| *name == names(&[needed])[0]);
         let sudo = match endpoint.caller {
-            Caller::Sudo => ", \"sudo\"",
+            EndpointAuth::Sudo => ", \"sudo\"",
             _ => "",
         };
         let (needed, others) = (needed.join(", "), all_others.join(", "));
-        assert!(is_denied(&asked_with("\"deny\"")), "{path}");
+        assert!(is_denied(&send_with("\"deny\"")), "{path}");
         assert!(
-            is_denied(&asked_with(&format!("{others}, \"sudo\""))),
+            is_denied(&send_with(&format!("{others}, \"sudo\""))),
             "{path}"
         );
         if !sudo.is_empty() {
-            assert!(is_denied(&asked_with(&needed)), "{path}");
+            assert!(is_denied(&send_with(&needed)), "{path}");
         }
-        let allowed = asked_with(&format!("{needed}{sudo}"));
+        let allowed = send_with(&format!("{needed}{sudo}"));
         assert!(!is_denied(&allowed), "{path}: {allowed:?}");
     });
 }
 
 #[test]
-fn whether_there_is_something_is_told_to_nobody_who_has_no_right() {
-    each(|world, endpoint, path| {
-        let token = world.child();
-        world.write_policy(
+fn denied_caller_cannot_learn_whether_resource_exists() {
+    for_each_endpoint(|cluster, endpoint, path| {
+        let token = cluster.child();
+        cluster.write_policy(
             "maker",
             &format!("path \"{path}\" {{ capabilities = [\"deny\"] }}"),
         );
-        let (root, data) = (world.root.clone(), data_without(endpoint, ""));
-        let before = VERBS.map(|verb| ask(world, &token, path, verb, &data));
+        let (root, data) = (cluster.root.clone(), data_without(endpoint, ""));
+        let before = VERBS.map(|verb| send(cluster, &token, path, verb, &data));
         for verb in VERBS {
-            ask(world, &root, path, verb, &data);
-            let after = VERBS.map(|verb| ask(world, &token, path, verb, &data));
+            send(cluster, &root, path, verb, &data);
+            let after = VERBS.map(|verb| send(cluster, &token, path, verb, &data));
             assert_eq!(before, after, "{path}");
         }
     });
 }
 
 #[test]
-fn a_field_that_is_missing_or_wrong_is_refused_by_its_name() {
-    each(|world, endpoint, path| {
-        let root = world.root.clone();
-        let mut refused = |field: &Field, data: &Value| {
-            let refused = ask(world, &root, path, endpoint.verb, data);
-            let (reason, text) = refused.unwrap_or_else(|| panic!("{path}: {} was accepted", field.name));
+fn missing_or_invalid_field_is_rejected_by_name() {
+    for_each_endpoint(|cluster, endpoint, path| {
+        let root = cluster.root.clone();
+        let mut rejected = |field: &Field, data: &Value| {
+            let rejected = send(cluster, &root, path, endpoint.verb, data);
+            let (reason, text) =
+                rejected.unwrap_or_else(|| panic!("{path}: {} was accepted", field.name));
             assert_eq!(reason, "INVALID_ARGUMENT", "{path}: {text}");
             let name = match field.kind {
                 FieldKind::Others => "data",
@@ -267,11 +279,11 @@ fn a_field_that_is_missing_or_wrong_is_refused_by_its_name() {
         for field in endpoint.fields {
             let mut data = data_without(endpoint, field.name);
             if field.required {
-                refused(field, &data);
+                rejected(field, &data);
             }
-            for value in bad(field) {
+            for value in invalid_values(field) {
                 data[field.name] = value;
-                refused(field, &data);
+                rejected(field, &data);
             }
         }
     });
@@ -280,40 +292,45 @@ fn a_field_that_is_missing_or_wrong_is_refused_by_its_name() {
 /// An unauthenticated endpoint rejects made-up credentials without echoing them, and writes
 /// nothing.
 #[test]
-fn who_proves_nothing_gets_nothing() {
+fn invalid_login_is_rejected_and_writes_nothing() {
     for backend in ALL {
         let endpoints = backend.endpoints.iter();
-        for endpoint in endpoints.filter(|endpoint| endpoint.caller == Caller::Anybody) {
-            let (mut world, at) = with(backend);
-            let path = path(&at, endpoint);
-            let before = world.store.records().clone();
-            let mut refused = |data: Value| {
-                let refusal = world.log_in(&path, data).err().unwrap();
-                let shown = format!("{refusal} {refusal:?}");
-                assert!(!shown.contains(CANARY), "{path}: {shown}");
-                shown
+        for endpoint in
+            endpoints.filter(|endpoint| endpoint.caller == EndpointAuth::Unauthenticated)
+        {
+            let (mut cluster, mount_path) = cluster_with(backend);
+            let path = path(&mount_path, endpoint);
+            let before = cluster.store.records().clone();
+            let mut rejected = |data: Value| {
+                let error = cluster.log_in(&path, data).err().unwrap();
+                let message = format!("{error} {error:?}");
+                assert!(!message.contains(CANARY), "{path}: {message}");
+                message
             };
-            refused(data_without(endpoint, ""));
+            rejected(data_without(endpoint, ""));
             for field in endpoint.fields {
                 let mut data = data_without(endpoint, field.name);
                 if field.required {
-                    let shown = refused(data.clone());
-                    assert!(shown.starts_with(field.name), "{path}: {shown}");
+                    let message = rejected(data.clone());
+                    assert!(message.starts_with(field.name), "{path}: {message}");
                 }
-                for value in bad(field) {
+                for value in invalid_values(field) {
                     data[field.name] = value;
-                    let shown = refused(data.clone());
-                    assert!(shown.starts_with(field.name), "{path}: {shown}");
+                    let message = rejected(data.clone());
+                    assert!(message.starts_with(field.name), "{path}: {message}");
                 }
             }
-            assert!(*world.store.records() == before, "{path} modified the store");
+            assert!(
+                *cluster.store.records() == before,
+                "{path} modified the store"
+            );
         }
     }
 }
 
 /// Every endpoint rejects a body that is invalid JSON, not an object, or beyond the limits.
 #[test]
-fn what_can_not_be_read_is_refused() {
+fn malformed_body_is_rejected() {
     let deep = format!("{{\"a\":{}{}}}", "[".repeat(70), "]".repeat(70));
     let texts = [
         "[]",
@@ -323,13 +340,14 @@ fn what_can_not_be_read_is_refused() {
         r#"{"a":"\ud800"}"#,
         &deep,
     ];
-    each(|world, endpoint, path| {
+    for_each_endpoint(|cluster, endpoint, path| {
         if !takes_data(endpoint.verb) {
             return;
         }
         for text in texts {
-            let asked = world.ask(path, TestRequest::of(endpoint.verb, text.as_bytes()));
-            assert_eq!(reason(asked), "INVALID_ARGUMENT", "{path} {text:.20}");
+            let result =
+                cluster.request(path, TestRequest::from_verb(endpoint.verb, text.as_bytes()));
+            assert_eq!(reason(result), "INVALID_ARGUMENT", "{path} {text:.20}");
         }
     });
 }
@@ -337,17 +355,17 @@ fn what_can_not_be_read_is_refused() {
 #[test]
 fn unmounting_leaves_nothing() {
     for backend in ALL {
-        let (mut world, at) = with(backend);
+        let (mut cluster, mount_path) = cluster_with(backend);
         if backend.built_in {
             continue;
         }
-        let root = world.root.clone();
-        let id = world.rows::<Mounts>()[0].value[0].id;
-        let rows = |world: &TestCluster| {
+        let root = cluster.root.clone();
+        let id = cluster.rows::<Mounts>()[0].value[0].id;
+        let rows = |cluster: &TestCluster| {
             let id = id.as_bytes();
-            let keys = world.store.records().keys();
-            let of_mount = keys.filter(|key| key.windows(id.len()).any(|part| part == id));
-            of_mount.count()
+            let keys = cluster.store.records().keys();
+            let mount_keys = keys.filter(|key| key.windows(id.len()).any(|part| part == id));
+            mount_keys.count()
         };
         for endpoint in backend.endpoints {
             if endpoint.verb == Verb::Write {
@@ -358,40 +376,53 @@ fn unmounting_leaves_nothing() {
                 };
                 // Some fields reject arbitrary strings, so also try an empty body.
                 for data in [usual, json!({})] {
-                    ask(&mut world, &root, &path(&at, endpoint), Verb::Write, &data);
+                    send(
+                        &mut cluster,
+                        &root,
+                        &path(&mount_path, endpoint),
+                        Verb::Write,
+                        &data,
+                    );
                 }
             }
         }
-        assert!(rows(&world) > 0, "{}: no rows were written, so the test is vacuous", backend.name);
-        let at = Path::parse(&at).unwrap();
-        let unmount = world.commit(|context, random| {
+        assert!(
+            rows(&cluster) > 0,
+            "{}: no rows were written, so the test is vacuous",
+            backend.name
+        );
+        let mount_path = Path::parse(&mount_path).unwrap();
+        let unmount = cluster.commit(|context, random| {
             let caller = identify(context, &root)?;
-            let permit = authorize(context, &caller, ManageMounts::Unmount(at.clone()))?;
-            mount::unmount(&permit, &at, random)
+            let permit = authorize(context, &caller, ManageMounts::Unmount(mount_path.clone()))?;
+            mount::unmount(&permit, &mount_path, random)
         });
         assert!(unmount.unwrap());
-        assert_eq!(rows(&world), 0, "{}", backend.name);
+        assert_eq!(rows(&cluster), 0, "{}", backend.name);
     }
 }
 
 #[test]
-fn a_mount_of_a_type_that_is_unknown_here_is_none() {
-    let (mut world, at) = with(ALL[0]);
-    let mut row = world.rows::<Mounts>().remove(0);
+fn mount_of_unknown_type_is_not_found() {
+    let (mut cluster, mount_path) = cluster_with(ALL[0]);
+    let mut row = cluster.rows::<Mounts>().remove(0);
     let unknown = |record: &mut MountRecord| record.backend = "newer".to_owned();
     row.value.iter_mut().for_each(unknown);
     let mut txn = Txn::default();
-    txn.update::<Mounts>(&world.barrier, &row, &mut world.random)
+    txn.update::<Mounts>(&cluster.barrier, &row, &mut cluster.random)
         .unwrap();
-    world.store.commit(txn.into_ops());
-    assert_eq!(reason(world.read(&format!("{at}/a"))), "MOUNT_NOT_FOUND");
-    assert_eq!(reason(world.write("cubbyhole/a", json!({"a": 1}))), "OK");
+    cluster.store.commit(txn.into_ops());
+    assert_eq!(
+        reason(cluster.read(&format!("{mount_path}/a"))),
+        "MOUNT_NOT_FOUND"
+    );
+    assert_eq!(reason(cluster.write("cubbyhole/a", json!({"a": 1}))), "OK");
 }
 
 #[test]
-fn a_permit_is_good_for_its_own_call_alone() {
-    let mut world = TestCluster::with_kv(1, 1);
-    let (root, data) = (world.root.clone(), br#"{"a":1}"#);
+fn permit_is_valid_only_for_its_own_request() {
+    let mut cluster = TestCluster::with_kv(1, 1);
+    let (root, data) = (cluster.root.clone(), br#"{"a":1}"#);
     let run = |context: Context<'_>, random: &mut dyn Random| {
         let caller = identify(context, &root)?;
         let target = |path| Target::find(context, &caller, path, Verb::Write, data);
@@ -400,38 +431,38 @@ fn a_permit_is_good_for_its_own_call_alone() {
         let permitted = |path, verb| Target::permitted(&permit, path, verb, data);
         assert_eq!(reason(permitted("kv/b", Verb::Write)), "PERMISSION_DENIED");
         assert_eq!(reason(permitted("kv/a", Verb::Delete)), "PERMISSION_DENIED");
-        let (page, answers) = (Page::default(), Answers::default());
-        let wrong = other.run(&permit, page, random, &answers);
+        let (page, calls) = (Page::default(), ExternalCalls::default());
+        let wrong = other.run(&permit, page, random, &calls);
         assert_eq!(reason(wrong), "PERMISSION_DENIED");
         let right = permitted("kv/a", Verb::Write)?;
-        let planned = right.run(&permit, page, random, &answers)?;
-        Ok::<_, Refusal>(Plan {
+        let planned = right.run(&permit, page, random, &calls)?;
+        Ok::<_, RequestError>(Plan {
             txn: planned.txn,
             response: (),
         })
     };
-    world.commit(run).unwrap();
-    assert!(world.exists("kv/a") && !world.exists("kv/b"));
+    cluster.commit(run).unwrap();
+    assert!(cluster.exists("kv/a") && !cluster.exists("kv/b"));
 }
 
 /// A caller with only `create` may retry its own write, although the resource now exists.
 #[test]
-fn a_repeated_write_is_judged_as_its_first_try() {
-    let mut world = TestCluster::with_kv(1, 1);
-    world.write_policy("maker", r#"path "kv/a" { capabilities = ["create"] }"#);
-    let (token, data) = (world.child(), br#"{"a":1}"#);
+fn retried_write_is_authorized_like_first_attempt() {
+    let mut cluster = TestCluster::with_kv(1, 1);
+    cluster.write_policy("maker", r#"path "kv/a" { capabilities = ["create"] }"#);
+    let (token, data) = (cluster.child(), br#"{"a":1}"#);
     assert_eq!(
-        reason(world.ask_as(&token, "kv/a", TestRequest::Write(data))),
+        reason(cluster.request_as(&token, "kv/a", TestRequest::Write(data))),
         "OK"
     );
-    let again = world.ask_as(&token, "kv/a", TestRequest::Write(data));
+    let again = cluster.request_as(&token, "kv/a", TestRequest::Write(data));
     assert_eq!(reason(again), "PERMISSION_DENIED");
     let may_repeat = |path| {
-        world.commit(|context, _| {
+        cluster.commit(|context, _| {
             let caller = identify(context, &token)?;
             let target = Target::find(context, &caller, path, Verb::Write, data)?;
             let allowed = allowed(context, &caller, target.repeated_actions())?;
-            Ok::<_, Refusal>(Plan {
+            Ok::<_, RequestError>(Plan {
                 txn: Txn::default(),
                 response: allowed.contains(&true),
             })

@@ -4,7 +4,7 @@
 //! [`Unsupported`] and pass every field they did not use through [`review`]. A field is never
 //! dropped silently unless its value is empty or the declared default.
 
-use tenure_core::{refusal::Refusal, token::ErrorKind, types::Ttl};
+use tenure_core::{request_error::RequestError, token::ErrorKind, types::Ttl};
 
 use crate::{
     backend::{Endpoint, Verb},
@@ -78,7 +78,7 @@ impl Endpoint {
     pub fn ignored_fields<'a>(
         &self,
         fields: impl IntoIterator<Item = (&'a str, &'a str)>,
-    ) -> Result<Vec<&'a str>, Refusal> {
+    ) -> Result<Vec<&'a str>, RequestError> {
         let is_declared = |name: &str| {
             let mut declared = self.fields.iter();
             declared.any(|field| field.kind == FieldKind::Others || field.name == name)
@@ -102,7 +102,7 @@ impl Endpoint {
 pub fn review<'a>(
     declared: &[Unsupported],
     unused: impl IntoIterator<Item = (&'a str, &'a str)>,
-) -> Result<Vec<&'a str>, Refusal> {
+) -> Result<Vec<&'a str>, RequestError> {
     let mut ignored = Vec::new();
     for (name, value) in unused {
         match declared.iter().find(|field| field.names.contains(&name)) {
@@ -111,8 +111,8 @@ pub fn review<'a>(
                 rejection: Some(reason),
                 ..
             }) => {
-                let refusal = Refusal::new(ErrorKind::Unimplemented, "NOT_OFFERED", "");
-                return Err(refusal.saying(format!("{name}: not supported: {reason}")));
+                let error = RequestError::new(ErrorKind::Unimplemented, "NOT_OFFERED", "");
+                return Err(error.with_message(format!("{name}: not supported: {reason}")));
             }
             _ => ignored.push(name),
         }
@@ -177,8 +177,8 @@ mod tests {
         match review(DECLARED, [(name, value)]) {
             Ok(names) if names.is_empty() => "accepted",
             Ok(_) => "warning",
-            Err(refusal) => {
-                assert_eq!(refusal.message, format!("{name}: not supported: no"));
+            Err(error) => {
+                assert_eq!(error.message, format!("{name}: not supported: no"));
                 "rejected"
             }
         }

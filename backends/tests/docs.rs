@@ -9,21 +9,22 @@
 
 use std::{collections::BTreeMap, env, fmt::Write, fs, path::Path};
 
-use tenure_backends::{ALL, Backend, Caller, Endpoint, Kind, Verb};
+use tenure_backends::{ALL, Backend, Endpoint, EndpointAuth, MountKind, Verb};
 
 /// Set by `make docs`.
 const WRITE: &str = "TENURE_WRITE_DOCS";
 
 #[test]
-fn the_pages_are_what_the_tables_say() {
+fn generated_pages_are_up_to_date() {
     let mut pages: BTreeMap<String, String> = BTreeMap::new();
     for backend in ALL {
-        let is_engine = |one: &&Backend| one.kind == Kind::Secrets && one.name == backend.name;
-        let name =
-            match backend.kind == Kind::Auth && ALL.iter().copied().any(|one| is_engine(&one)) {
-                true => format!("auth-{}", backend.name),
-                false => backend.name.to_owned(),
-            };
+        let is_engine = |one: &&Backend| one.kind == MountKind::Secrets && one.name == backend.name;
+        let name = match backend.kind == MountKind::Auth
+            && ALL.iter().copied().any(|one| is_engine(&one))
+        {
+            true => format!("auth-{}", backend.name),
+            false => backend.name.to_owned(),
+        };
         let page = pages.entry(format!("{name}.md")).or_insert_with(|| {
             format!(
                 "# {name}\n\nGenerated from the endpoint table by `make docs`. Paths are relative to the \
@@ -39,16 +40,16 @@ fn the_pages_are_what_the_tables_say() {
             fs::write(docs.join(name), text).unwrap();
         }
     }
-    let kept = fs::read_dir(&docs).unwrap();
-    let mut kept: Vec<_> = kept
+    let existing = fs::read_dir(&docs).unwrap();
+    let mut existing: Vec<_> = existing
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
-    kept.sort();
-    assert_eq!(kept, pages.keys().cloned().collect::<Vec<_>>());
+    existing.sort();
+    assert_eq!(existing, pages.keys().cloned().collect::<Vec<_>>());
     for (name, text) in &pages {
-        let kept = fs::read_to_string(docs.join(name)).unwrap();
+        let existing = fs::read_to_string(docs.join(name)).unwrap();
         assert!(
-            kept == *text,
+            existing == *text,
             "docs/backends/{name} is out of date; run `make docs`"
         );
     }
@@ -64,16 +65,20 @@ fn section(out: &mut String, backend: &Backend) {
             "" => writeln!(out, "\n### Mount root\n").unwrap(),
             path => writeln!(out, "\n### `{path}`\n").unwrap(),
         }
-        writeln!(out, "| Operation | HTTP method | Capability | Description |").unwrap();
+        writeln!(
+            out,
+            "| Operation | HTTP method | Capability | Description |"
+        )
+        .unwrap();
         writeln!(out, "|---|---|---|---|").unwrap();
-        for endpoint in backend.at(path) {
+        for endpoint in backend.endpoints_at(path) {
             let (name, method) = (endpoint.verb.name(), method(endpoint.verb));
             let (needs, help) = (needs(endpoint, backend.kind), endpoint.help);
             writeln!(out, "| {name} | {method} | {needs} | {help} |").unwrap();
         }
-        fields(out, &backend.at(path).collect::<Vec<_>>());
+        fields(out, &backend.endpoints_at(path).collect::<Vec<_>>());
         backend
-            .at(path)
+            .endpoints_at(path)
             .for_each(|endpoint| rejected_fields(out, endpoint));
     }
 }
@@ -90,21 +95,23 @@ fn method(verb: Verb) -> &'static str {
 }
 
 /// Returns the capabilities that policies must grant on the path.
-fn needs(endpoint: &Endpoint, kind: Kind) -> String {
-    let operation = |exists| endpoint.verb.operation(exists).needs().as_str();
+fn needs(endpoint: &Endpoint, kind: MountKind) -> String {
+    let operation = |exists| {
+        endpoint
+            .verb
+            .operation(exists)
+            .required_capability()
+            .as_str()
+    };
     let needs = match endpoint.exists {
-        Some(_) => format!(
-            "{}, or {} if it exists",
-            operation(false),
-            operation(true)
-        ),
+        Some(_) => format!("{}, or {} if it exists", operation(false), operation(true)),
         None => operation(true).to_owned(),
     };
     match endpoint.caller {
-        Caller::Token => needs,
-        Caller::Sudo => format!("{needs}, and sudo"),
-        Caller::Anybody => {
-            assert!(kind == Kind::Auth, "{} needs no token", endpoint.path);
+        EndpointAuth::Token => needs,
+        EndpointAuth::Sudo => format!("{needs}, and sudo"),
+        EndpointAuth::Unauthenticated => {
+            assert!(kind == MountKind::Auth, "{} needs no token", endpoint.path);
             "no token".to_owned()
         }
     }
@@ -130,7 +137,11 @@ fn fields(out: &mut String, endpoints: &[&Endpoint]) {
         }
     }
     if !rows.is_empty() {
-        writeln!(out, "\n| Field | Type | Description | Operations |\n|---|---|---|---|").unwrap();
+        writeln!(
+            out,
+            "\n| Field | Type | Description | Operations |\n|---|---|---|---|"
+        )
+        .unwrap();
     }
     for (row, verbs) in rows {
         writeln!(out, "{row} {} |", verbs.join(", ")).unwrap();

@@ -12,27 +12,27 @@ use serde_json::{Value, json};
 use tenure_tests::{
     Process,
     ports::free_address,
-    server_cluster::{Outcome, SOON, tenure_binary, until},
+    server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until},
 };
 
 use crate::{
-    http_client::Http,
+    http_client::HttpClient,
     memory,
-    metrics::{self, Values},
+    metrics::{self, MetricValues},
     tenure::Tenure,
 };
 
 /// A path that returns a lease, which the agents cache. Each subpath is a separate lease.
-pub const LEASED: &str = "/v1/sys/leases/grant/app";
+pub const LEASED_PATH: &str = "/v1/sys/leases/grant/app";
 /// A path without a lease, which the agents proxy on every request.
-pub const PLAIN: &str = "/v1/secret/app";
+pub const UNCACHED_PATH: &str = "/v1/secret/app";
 
 const POLICY: &str = "path \"sys/leases/grant/*\" { capabilities = [\"update\"] }\n\
      path \"secret/*\" { capabilities = [\"read\"] }\n";
 
 /// The agent implementation to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Maker {
+pub enum AgentKind {
     Tenure,
     OpenBao,
 }
@@ -40,7 +40,7 @@ pub enum Maker {
 /// The Tenure node that the agents connect to, with an AppRole for them.
 pub struct Upstream {
     tenure: Tenure,
-    folder: PathBuf,
+    dir: PathBuf,
     openbao: PathBuf,
 }
 
@@ -55,10 +55,10 @@ impl Upstream {
     ///
     /// # Errors
     /// Fails if the node does not start or a setup step fails.
-    pub async fn start(folder: &Path, openbao: &Path) -> Outcome<Self> {
+    pub async fn start(dir: &Path, openbao: &Path) -> Outcome<Self> {
         let upstream = Self {
-            tenure: Tenure::start(folder, 1, false).await?,
-            folder: folder.to_owned(),
+            tenure: Tenure::start(dir, 1, false).await?,
+            dir: dir.to_owned(),
             openbao: openbao.to_owned(),
         };
         let role = json!({ "token_policies": "agent", "token_ttl": "10h" });
@@ -70,17 +70,17 @@ impl Upstream {
             ("sys/mounts/secret", json!({ "type": "kv" })),
             ("secret/app", secret),
         ] {
-            upstream.ask(Method::POST, path, &body).await?;
+            upstream.root_request(Method::POST, path, &body).await?;
         }
         let role = "auth/approle/role/agent";
         let id = (Method::GET, "role-id", Value::Null);
         let secret_id = (Method::POST, "secret-id", json!({}));
         for (method, name, body) in [id, secret_id] {
             let path = format!("{role}/{name}");
-            let answer = upstream.ask(method, &path, &body).await?;
-            let value = answer["data"][name.replace('-', "_")].as_str();
+            let response = upstream.root_request(method, &path, &body).await?;
+            let value = response["data"][name.replace('-', "_")].as_str();
             let value = value.ok_or_else(|| format!("the response contains no {name}"))?;
-            let written = std::fs::write(folder.join(name), value);
+            let written = std::fs::write(dir.join(name), value);
             written.map_err(|error| error.to_string())?;
         }
         Ok(upstream)
@@ -90,8 +90,8 @@ impl Upstream {
     ///
     /// # Errors
     /// Fails if the connection fails or the request is rejected.
-    pub async fn ask(&self, method: Method, path: &str, body: &Value) -> Outcome<Value> {
-        let mut http = Http::connect(self.tenure.cluster.node(0)?.api).await?;
+    pub async fn root_request(&self, method: Method, path: &str, body: &Value) -> Outcome<Value> {
+        let mut http = HttpClient::connect(self.tenure.cluster.node(0)?.api).await?;
         let root = self.tenure.keys.root.expose();
         let path = format!("/v1/{path}");
         http.json(method, &path, root, body).await
@@ -102,8 +102,8 @@ impl Upstream {
     ///
     /// # Errors
     /// Fails if the node's metrics cannot be read.
-    pub async fn calls(&self, for_leases: bool) -> Outcome<u64> {
-        let values: Values = metrics::scrape(self.tenure.cluster.node(0)?.metrics).await?;
+    pub async fn request_count(&self, for_leases: bool) -> Outcome<u64> {
+        let values: MetricValues = metrics::scrape(self.tenure.cluster.node(0)?.metrics).await?;
         let calls = values.iter().filter(|(name, _)| {
             name.starts_with("tenure_requests_total{")
                 && (!for_leases || name.contains("/leases/grant/"))
@@ -115,24 +115,25 @@ impl Upstream {
     ///
     /// # Errors
     /// Fails if the agent does not start or log in.
-    pub async fn agent(&self, maker: Maker) -> Outcome<Agent> {
-        let (program, name) = match maker {
-            Maker::Tenure => (tenure_binary()?, "agent-tenure"),
-            Maker::OpenBao => (self.openbao.clone(), "agent-openbao"),
+    pub async fn agent(&self, kind: AgentKind) -> Outcome<Agent> {
+        let (program, name) = match kind {
+            AgentKind::Tenure => (tenure_binary()?, "agent-tenure"),
+            AgentKind::OpenBao => (self.openbao.clone(), "agent-openbao"),
         };
         let address = free_address();
-        let config = self.folder.join(format!("{name}.hcl"));
+        let config = self.dir.join(format!("{name}.hcl"));
         std::fs::write(&config, self.config(address)?).map_err(|error| error.to_string())?;
         let mut command = tenure_tests::command(&program);
         command
             .arg("agent")
             .arg(format!("-config={}", config.display()))
-            .current_dir(&self.folder);
-        let process = Process::spawn(command, &self.folder.join("logs"), name);
+            .current_dir(&self.dir);
+        let process = Process::spawn(command, &self.dir.join("logs"), name);
         let process = process.map_err(|error| format!("{}: {error}", program.display()))?;
-        let ready = until("the agent has a token", SOON, async || {
-            let mut http = Http::connect(address).await?;
-            http.json(Method::GET, PLAIN, "", &Value::Null).await
+        let ready = wait_until("the agent has a token", WAIT_TIMEOUT, async || {
+            let mut http = HttpClient::connect(address).await?;
+            http.json(Method::GET, UNCACHED_PATH, "", &Value::Null)
+                .await
         });
         match ready.await {
             Ok(_) => Ok(Agent { address, process }),
@@ -181,23 +182,23 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the connection cannot be established.
-    pub async fn connect(&self) -> Outcome<Http> {
-        Http::connect(self.address).await
+    pub async fn connect(&self) -> Outcome<HttpClient> {
+        HttpClient::connect(self.address).await
     }
 
     /// Requests a lease at `path` through the agent, and returns its ID.
     ///
     /// # Errors
     /// Fails if the request is rejected or the response has no lease.
-    pub async fn lease(&self, http: &mut Http, path: &str) -> Outcome<String> {
-        let wish = json!({ "ttl": "10h" });
-        let answer = http.json(Method::POST, path, "", &wish).await?;
-        let id = answer["lease_id"].as_str().map(str::to_owned);
+    pub async fn lease(&self, http: &mut HttpClient, path: &str) -> Outcome<String> {
+        let body = json!({ "ttl": "10h" });
+        let response = http.json(Method::POST, path, "", &body).await?;
+        let id = response["lease_id"].as_str().map(str::to_owned);
         id.ok_or_else(|| format!("{path}: the response contains no lease ID"))
     }
 }
 
 /// Returns the body of a lease request.
-pub fn wish() -> Bytes {
+pub fn lease_request_body() -> Bytes {
     Bytes::from_static(br#"{"ttl":"10h"}"#)
 }

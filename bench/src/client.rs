@@ -6,14 +6,14 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 use tenure_tests::server_cluster::Outcome;
 
 use crate::{
-    closed_loop::{Sample, Turn, Window, Worker, measure},
+    closed_loop::{Sample, StepResult, Window, Worker, measure},
     limits::{FILL_CLIENTS, POOL_TOKENS},
     operation::Operation,
 };
 
 /// The requests that the benchmarks send to a system, over one connection. Errors are
 /// human-readable messages.
-pub trait Calls: 'static {
+pub trait SystemClient: 'static {
     /// A token, in the form needed to send it.
     type Token: Clone + 'static;
 
@@ -28,7 +28,7 @@ pub trait Calls: 'static {
         ttl: Duration,
     ) -> impl Future<Output = Outcome<Self::Token>>;
     /// Returns whether the node rejects the token as invalid.
-    fn refuses(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<bool>>;
+    fn rejects(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<bool>>;
     /// Calls lookup-self with the token.
     fn lookup_self(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<()>>;
     /// Calls renew-self with the token.
@@ -40,10 +40,10 @@ pub trait Calls: 'static {
 }
 
 /// The tokens used for lookups and renewals.
-pub type Pool<C> = Rc<Vec<<C as Calls>::Token>>;
+pub type Pool<C> = Rc<Vec<<C as SystemClient>::Token>>;
 
 /// Returns how many clients to use for creating the tokens that `clients` clients will revoke.
-pub fn makers(clients: usize) -> usize {
+pub fn creator_count(clients: usize) -> usize {
     FILL_CLIENTS.min(clients * 8)
 }
 
@@ -51,11 +51,11 @@ pub fn makers(clients: usize) -> usize {
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn make_pool<C: Calls>(mut calls: C) -> Outcome<Pool<C>> {
+pub async fn create_pool<C: SystemClient>(mut calls: C) -> Outcome<Pool<C>> {
     let mut pool = Vec::with_capacity(POOL_TOKENS);
     for _ in 0..POOL_TOKENS {
-        let made = calls.create().await;
-        pool.push(made.map_err(|error| format!("failed to create the token pool: {error}"))?);
+        let created = calls.create().await;
+        pool.push(created.map_err(|error| format!("failed to create the token pool: {error}"))?);
     }
     Ok(Rc::new(pool))
 }
@@ -64,78 +64,84 @@ pub async fn make_pool<C: Calls>(mut calls: C) -> Outcome<Pool<C>> {
 ///
 /// # Errors
 /// Fails if no token was created.
-pub async fn make_stock<C: Calls>(makers: Vec<C>, window: Window) -> Outcome<Vec<C::Token>> {
-    let made = Rc::default();
-    let makers = makers.into_iter().map(|calls| Maker {
+pub async fn create_revocable_tokens<C: SystemClient>(
+    creators: Vec<C>,
+    window: Window,
+) -> Outcome<Vec<C::Token>> {
+    let created = Rc::default();
+    let creators = creators.into_iter().map(|calls| CreateWorker {
         calls,
-        made: Rc::clone(&made),
+        created: Rc::clone(&created),
     });
     let window = Window {
         warm: Duration::ZERO,
         measured: window.warm + window.measured,
     };
-    measure(makers.collect(), window).await?;
-    Ok(made.take())
+    measure(creators.collect(), window).await?;
+    Ok(created.take())
 }
 
 /// Measures an operation, with one closed-loop worker for each client in `calls`.
 ///
 /// # Errors
 /// Fails if no request completed.
-pub async fn measure_operation<C: Calls>(
+pub async fn measure_operation<C: SystemClient>(
     calls: Vec<C>,
     operation: Operation,
     pool: &Pool<C>,
-    mut stock: Vec<C::Token>,
+    mut revocable: Vec<C::Token>,
     window: Window,
 ) -> Outcome<Sample> {
     let clients = calls.len().max(1);
-    let share = stock.len() / clients;
-    let workers = calls.into_iter().enumerate().map(|(number, calls)| Client {
-        calls,
-        operation,
-        pool: Rc::clone(pool),
-        next: number * pool.len() / clients,
-        own: stock.split_off(stock.len() - share),
-    });
+    let share = revocable.len() / clients;
+    let workers = calls
+        .into_iter()
+        .enumerate()
+        .map(|(number, calls)| OperationWorker {
+            calls,
+            operation,
+            pool: Rc::clone(pool),
+            next: number * pool.len() / clients,
+            to_revoke: revocable.split_off(revocable.len() - share),
+        });
     measure(workers.collect(), window).await
 }
 
-struct Client<C: Calls> {
+struct OperationWorker<C: SystemClient> {
     calls: C,
     operation: Operation,
     pool: Pool<C>,
     next: usize,
-    own: Vec<C::Token>,
+    to_revoke: Vec<C::Token>,
 }
 
-impl<C: Calls> Worker for Client<C> {
-    async fn turn(&mut self) -> Result<Turn, String> {
+impl<C: SystemClient> Worker for OperationWorker<C> {
+    async fn step(&mut self) -> Result<StepResult, String> {
         self.next = (self.next + 1) % self.pool.len();
         let token = &self.pool[self.next];
         match self.operation {
             Operation::Create => self.calls.create().await.map(drop),
             Operation::LookupSelf => self.calls.lookup_self(token).await,
             Operation::RenewSelf => self.calls.renew_self(token).await,
-            Operation::Revoke => match self.own.pop() {
+            Operation::Revoke => match self.to_revoke.pop() {
                 Some(token) => self.calls.revoke(&token).await,
-                None => return Ok(Turn::Exhausted),
+                None => return Ok(StepResult::Exhausted),
             },
             Operation::GrantLease => self.calls.grant().await,
         }
-        .map(|()| Turn::Served)
+        .map(|()| StepResult::Served)
     }
 }
 
-struct Maker<C: Calls> {
+struct CreateWorker<C: SystemClient> {
     calls: C,
-    made: Rc<RefCell<Vec<C::Token>>>,
+    created: Rc<RefCell<Vec<C::Token>>>,
 }
 
-impl<C: Calls> Worker for Maker<C> {
-    async fn turn(&mut self) -> Result<Turn, String> {
+impl<C: SystemClient> Worker for CreateWorker<C> {
+    async fn step(&mut self) -> Result<StepResult, String> {
         let token = self.calls.create().await?;
-        self.made.borrow_mut().push(token);
-        Ok(Turn::Served)
+        self.created.borrow_mut().push(token);
+        Ok(StepResult::Served)
     }
 }

@@ -15,10 +15,10 @@ use tokio::{task::JoinSet, time::sleep_until};
 use crate::limits::{GENERATOR_SHARE_MAX, LATENCY_US_MAX};
 
 /// Delay after a failed request, so that a broken server does not cause a busy loop.
-const AFTER_FAILURE: Duration = Duration::from_millis(5);
+const FAILURE_BACKOFF: Duration = Duration::from_millis(5);
 
 /// The result of one iteration of a worker.
-pub enum Turn {
+pub enum StepResult {
     /// The request succeeded.
     Served,
     /// The worker has run out of input, which ends the measurement.
@@ -31,7 +31,7 @@ pub trait Worker: 'static {
     ///
     /// # Errors
     /// Returns a description of the failure.
-    fn turn(&mut self) -> impl Future<Output = Result<Turn, String>>;
+    fn step(&mut self) -> impl Future<Output = Result<StepResult, String>>;
 }
 
 /// The durations of a measurement.
@@ -57,7 +57,7 @@ pub struct Sample {
     /// The error of the first failed request.
     pub first_failure: Option<String>,
     /// The generator's CPU usage during the window, where 1 is a full core.
-    pub generator: f64,
+    pub generator_cpu: f64,
     /// The seconds actually measured, if the input ran out in the first half of the window.
     pub cut_short: Option<f64>,
 }
@@ -65,7 +65,7 @@ pub struct Sample {
 impl Sample {
     /// Returns whether the generator, rather than the system under test, limited the rate.
     pub fn is_generator_bound(&self) -> bool {
-        self.generator > GENERATOR_SHARE_MAX
+        self.generator_cpu > GENERATOR_SHARE_MAX
     }
 
     /// Returns the sample with the median rate.
@@ -91,27 +91,27 @@ impl Tally {
 
 /// A point in time, and this thread's CPU time at that point.
 #[derive(Clone, Copy)]
-struct Mark {
+struct CpuSample {
     at: Instant,
-    worked: Duration,
+    cpu_time: Duration,
 }
 
-impl Mark {
+impl CpuSample {
     fn now() -> Self {
-        let worked = clock_gettime(ClockId::ThreadCPUTime);
-        let seconds = u64::try_from(worked.tv_sec).unwrap_or_default();
-        let nanos = u32::try_from(worked.tv_nsec).unwrap_or_default();
+        let cpu_time = clock_gettime(ClockId::ThreadCPUTime);
+        let seconds = u64::try_from(cpu_time.tv_sec).unwrap_or_default();
+        let nanos = u32::try_from(cpu_time.tv_nsec).unwrap_or_default();
         Self {
             at: Instant::now(),
-            worked: Duration::new(seconds, nanos),
+            cpu_time: Duration::new(seconds, nanos),
         }
     }
 
     /// Returns the fraction of a core used since `earlier`.
     fn share_since(self, earlier: Self) -> f64 {
-        let worked = self.worked.saturating_sub(earlier.worked);
+        let cpu_time = self.cpu_time.saturating_sub(earlier.cpu_time);
         let wall = self.at.saturating_duration_since(earlier.at);
-        worked.as_secs_f64() / wall.as_secs_f64().max(f64::MIN_POSITIVE)
+        cpu_time.as_secs_f64() / wall.as_secs_f64().max(f64::MIN_POSITIVE)
     }
 }
 
@@ -134,9 +134,9 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
     // The first worker to finish ends the CPU measurement, because the thread then only waits for
     // the last responses.
     let ended = Rc::new(Cell::new(None));
-    let begun = tokio::task::spawn_local(async move {
+    let start_sample = tokio::task::spawn_local(async move {
         sleep_until(from.into()).await;
-        Mark::now()
+        CpuSample::now()
     });
     for mut worker in workers {
         let (tally, stop, last) = (Rc::clone(&tally), Rc::clone(&stop), Rc::clone(&last));
@@ -147,30 +147,30 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
                 if began >= until {
                     break;
                 }
-                let turn = worker.turn().await;
+                let result = worker.step().await;
                 let ended = Instant::now();
-                match turn {
-                    Ok(Turn::Served) if ended >= from && ended < until => {
+                match result {
+                    Ok(StepResult::Served) if ended >= from && ended < until => {
                         let took = u64::try_from((ended - began).as_micros()).unwrap_or(u64::MAX);
                         tally.borrow_mut().latency.saturating_record(took.max(1));
                         last.set(ended);
                     }
-                    Ok(Turn::Served) => {}
-                    Ok(Turn::Exhausted) => stop.set(true),
+                    Ok(StepResult::Served) => {}
+                    Ok(StepResult::Exhausted) => stop.set(true),
                     Err(reason) => {
                         tally.borrow_mut().fail(reason);
-                        tokio::time::sleep(AFTER_FAILURE).await;
+                        tokio::time::sleep(FAILURE_BACKOFF).await;
                     }
                 }
             }
-            mark.set(mark.get().or_else(|| Some(Mark::now())));
+            mark.set(mark.get().or_else(|| Some(CpuSample::now())));
         });
     }
     while let Some(ended) = clients.join_next().await {
         ended.map_err(|error| format!("a client task failed: {error}"))?;
     }
-    let begun = begun.await.map_err(|error| error.to_string())?;
-    let generator = ended.get().map_or(0.0, |end| end.share_since(begun));
+    let start_sample = start_sample.await.map_err(|error| error.to_string())?;
+    let generator_cpu = ended.get().map_or(0.0, |end| end.share_since(start_sample));
     let end = if stop.get() { last.get() } else { until };
     let seconds = end.saturating_duration_since(from).as_secs_f64();
     let tally = tally.borrow();
@@ -185,7 +185,7 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
         p99_ms: quantile(0.99),
         failures: tally.failures,
         first_failure: tally.first_failure.clone(),
-        generator,
+        generator_cpu,
         cut_short: (seconds < window.measured.as_secs_f64() / 2.0).then_some(seconds),
     })
 }

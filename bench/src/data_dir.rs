@@ -6,7 +6,7 @@ use std::{env, fs, path::PathBuf};
 use tenure_tests::server_cluster::Outcome;
 
 /// File system names by their `statfs(2)` magic number.
-const KINDS: [(u64, &str); 7] = [
+const FILE_SYSTEMS: [(u64, &str); 7] = [
     (0xef53, "ext4"),
     (0x5846_5342, "xfs"),
     (0x9123_683e, "btrfs"),
@@ -33,9 +33,9 @@ pub fn choose(named: Option<PathBuf>) -> Outcome<PathBuf> {
     };
     fs::create_dir_all(&dir).map_err(failed)?;
     let full = fs::canonicalize(&dir).map_err(failed)?;
-    let on = rustix::fs::statfs(&full).map_err(|error| failed(error.into()))?;
-    let kind = on.f_type as u64 & u64::from(u32::MAX);
-    let name = KINDS.iter().find(|(number, _)| *number == kind);
+    let stats = rustix::fs::statfs(&full).map_err(|error| failed(error.into()))?;
+    let kind = stats.f_type as u64 & u64::from(u32::MAX);
+    let name = FILE_SYSTEMS.iter().find(|(number, _)| *number == kind);
     let name = name.map_or_else(|| format!("type {kind:#x}"), |(_, name)| (*name).to_owned());
     println!("Data directory: {} ({name})", full.display());
     if kind == TMPFS {

@@ -17,18 +17,18 @@ use tokio::{
 };
 
 use crate::{
-    client::Calls,
+    client::SystemClient,
     limits::{FOREGROUND_CLIENTS, LATENCY_US_MAX},
     system::System,
 };
 
 /// A running lookup load, which stops when dropped.
-pub struct Foreground {
-    seen: Rc<Seen>,
+pub struct LookupLoad {
+    stats: Rc<LookupStats>,
     _clients: JoinSet<()>,
 }
 
-struct Seen {
+struct LookupStats {
     latency: RefCell<Histogram<u64>>,
     failed: RefCell<Option<String>>,
 }
@@ -48,14 +48,14 @@ impl fmt::Display for Latency {
     }
 }
 
-impl Foreground {
+impl LookupLoad {
     /// Starts `rate` lookups per second of the system's token pool. Must run in a `LocalSet`.
     ///
     /// # Errors
     /// Fails if a connection cannot be established.
     pub async fn start<S: System>(system: &S, rate: u32) -> Outcome<Self> {
         let latency = Histogram::new_with_bounds(1, LATENCY_US_MAX, 3);
-        let seen = Rc::new(Seen {
+        let stats = Rc::new(LookupStats {
             latency: RefCell::new(latency.map_err(|error| error.to_string())?),
             failed: RefCell::default(),
         });
@@ -65,7 +65,7 @@ impl Foreground {
             let node = number % system.nodes().max(1);
             let pool = system.pool();
             for mut calls in system.connect(node, 1).await? {
-                let (seen, pool) = (Rc::clone(&seen), Rc::clone(&pool));
+                let (stats, pool) = (Rc::clone(&stats), Rc::clone(&pool));
                 // Stagger the clients.
                 let first = every * u32::try_from(number).unwrap_or(0)
                     / u32::try_from(FOREGROUND_CLIENTS).unwrap_or(1);
@@ -83,18 +83,18 @@ impl Foreground {
                         // Do not count the timer's own lateness against the server.
                         let began = if ended > due { due } else { Instant::now() };
                         if let Err(error) = calls.lookup_self(token).await {
-                            seen.failed.borrow_mut().get_or_insert(error);
+                            stats.failed.borrow_mut().get_or_insert(error);
                         }
                         ended = Instant::now();
                         let took = (ended - began).as_micros();
                         let took = u64::try_from(took).unwrap_or(u64::MAX).max(1);
-                        seen.latency.borrow_mut().saturating_record(took);
+                        stats.latency.borrow_mut().saturating_record(took);
                     }
                 });
             }
         }
         Ok(Self {
-            seen,
+            stats,
             _clients: clients,
         })
     }
@@ -104,10 +104,10 @@ impl Foreground {
     /// # Errors
     /// Fails if a lookup has failed.
     pub fn take(&self) -> Outcome<Latency> {
-        if let Some(error) = self.seen.failed.borrow_mut().take() {
+        if let Some(error) = self.stats.failed.borrow_mut().take() {
             return Err(format!("a concurrent token lookup failed: {error}"));
         }
-        let mut latency = self.seen.latency.borrow_mut();
+        let mut latency = self.stats.latency.borrow_mut();
         let quantile = |q: f64| latency.value_at_quantile(q) as f64 / 1_000.0;
         let taken = Latency {
             p50_ms: quantile(0.5),

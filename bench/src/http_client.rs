@@ -12,12 +12,12 @@ use tenure_tests::server_cluster::Outcome;
 use tokio::net::TcpStream;
 
 /// An HTTP connection.
-pub struct Http {
+pub struct HttpClient {
     send: SendRequest<Full<Bytes>>,
     host: String,
 }
 
-impl Http {
+impl HttpClient {
     /// Opens a connection.
     ///
     /// # Errors
@@ -62,10 +62,10 @@ impl Http {
             .map_err(|error| error.to_string())?;
         let ready = self.send.ready().await;
         ready.map_err(|error| error.to_string())?;
-        let answer = self.send.send_request(request).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let status = answer.status().as_u16();
-        let body = answer.into_body().collect().await;
+        let response = self.send.send_request(request).await;
+        let response = response.map_err(|error| error.to_string())?;
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await;
         let body = body.map_err(|error| error.to_string())?.to_bytes();
         Ok((status, body))
     }

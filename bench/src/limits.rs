@@ -16,12 +16,12 @@ pub const POOL_TOKENS: usize = 1_000;
 /// Number of clients that create test data.
 pub const FILL_CLIENTS: usize = 64;
 /// Maximum attempts to create a database user while the active node or the database is unavailable.
-pub const TRIES_MAX: usize = 5;
+pub const ATTEMPTS_MAX: usize = 5;
 /// Number of clients that create database users. The database creates them one at a time.
 pub const DATABASE_CLIENTS: usize = 16;
 /// Size of a lease's payload in bytes.
 pub const PAYLOAD_BYTES: usize = 64;
 /// How long to measure baseline lookup latency before the event under test.
-pub const CALM: Duration = Duration::from_secs(3);
+pub const BASELINE_DURATION: Duration = Duration::from_secs(3);
 /// The TTL of the tokens and leases that the benchmarks create.
 pub const HOUR: Duration = Duration::from_secs(3600);

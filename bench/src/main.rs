@@ -7,11 +7,11 @@ mod agent;
 mod bare;
 mod client;
 mod closed_loop;
+mod creator;
 mod data_dir;
 mod foreground;
 mod http_client;
 mod limits;
-mod maker;
 mod memory;
 mod metrics;
 mod openbao;
@@ -88,13 +88,13 @@ fn main() -> ExitCode {
 
 fn measure(runtime: &Runtime, run: Run, dir: Option<PathBuf>) -> ExitCode {
     let local = LocalSet::new();
-    let ended = local.block_on(runtime, async {
+    let result = local.block_on(runtime, async {
         tokio::select! {
-            ended = perform(run, dir) => Some(ended),
+            result = perform(run, dir) => Some(result),
             _ = tokio::signal::ctrl_c() => None,
         }
     });
-    match ended {
+    match result {
         Some(Ok(())) => ExitCode::SUCCESS,
         Some(Err(reason)) => failed(&reason),
         None => {

@@ -3,7 +3,7 @@
 use tenure_tests::server_cluster::Outcome;
 
 /// Resident anonymous memory, which excludes file-backed pages.
-pub const OWN: &str = "RssAnon:";
+pub const ANONYMOUS: &str = "RssAnon:";
 /// All resident memory, including the executable.
 pub const RESIDENT: &str = "VmRSS:";
 

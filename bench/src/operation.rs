@@ -28,12 +28,12 @@ impl Operation {
     ];
 
     /// Returns whether the operation is read-only.
-    pub fn reads(self) -> bool {
+    pub fn is_read(self) -> bool {
         self == Self::LookupSelf
     }
 
     /// Returns whether OpenBao has an equivalent operation.
-    pub fn has_peer(self) -> bool {
+    pub fn exists_in_openbao(self) -> bool {
         self != Self::GrantLease
     }
 }
@@ -52,14 +52,14 @@ impl fmt::Display for Operation {
 
 /// The node that clients send requests to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Through {
+pub enum TargetNode {
     /// The active node.
     Active,
     /// One standby.
     Standby,
 }
 
-impl fmt::Display for Through {
+impl fmt::Display for TargetNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Active => "active",

@@ -4,8 +4,8 @@ use std::fmt;
 
 use crate::{
     closed_loop::Sample,
-    metrics::Written,
-    operation::{Operation, Through},
+    metrics::WriteStats,
+    operation::{Operation, TargetNode},
 };
 
 /// The results for one operation on one target node.
@@ -13,11 +13,11 @@ pub struct Row {
     /// The operation.
     pub operation: Operation,
     /// The node that received the requests.
-    pub through: Through,
+    pub through: TargetNode,
     /// The average write volume of one request.
-    pub written: Written,
+    pub written: WriteStats,
     /// Reads that each node of the non-TLS Tenure cluster served itself in the last round.
-    pub answered: Vec<u64>,
+    pub served_locally: Vec<u64>,
     /// Tenure without TLS.
     pub tenure: Option<Sample>,
     /// Tenure with TLS.
@@ -61,7 +61,7 @@ fn rate(sample: Option<&Sample>) -> String {
             marks(sample),
             sample.p50_ms,
             sample.p99_ms,
-            sample.generator * 100.0,
+            sample.generator_cpu * 100.0,
             failures(sample)
         ),
         None => "–".to_owned(),
@@ -87,25 +87,31 @@ fn failures(sample: &Sample) -> String {
 }
 
 /// Formats the ratio of two rates with `show`, in parentheses if either rate has a footnote.
-fn ratio(of: Option<&Sample>, to: Option<&Sample>, show: impl Fn(f64) -> String) -> String {
-    match (of, to) {
-        (Some(of), Some(to)) => {
-            let shown = show(of.rate / to.rate);
-            match marks(of).is_empty() && marks(to).is_empty() {
-                true => shown,
-                false => format!("({shown})"),
+fn ratio(
+    numerator: Option<&Sample>,
+    denominator: Option<&Sample>,
+    show: impl Fn(f64) -> String,
+) -> String {
+    match (numerator, denominator) {
+        (Some(numerator), Some(denominator)) => {
+            let text = show(numerator.rate / denominator.rate);
+            match marks(numerator).is_empty() && marks(denominator).is_empty() {
+                true => text,
+                false => format!("({text})"),
             }
         }
         _ => "–".to_owned(),
     }
 }
 
-fn percent(of: Option<&Sample>, to: Option<&Sample>) -> String {
-    ratio(of, to, |ratio| format!("{:.0} %", ratio * 100.0))
+fn percent(numerator: Option<&Sample>, denominator: Option<&Sample>) -> String {
+    ratio(numerator, denominator, |ratio| {
+        format!("{:.0} %", ratio * 100.0)
+    })
 }
 
-fn times(of: Option<&Sample>, to: Option<&Sample>) -> String {
-    ratio(of, to, |ratio| format!("{ratio:.1}×"))
+fn times(numerator: Option<&Sample>, denominator: Option<&Sample>) -> String {
+    ratio(numerator, denominator, |ratio| format!("{ratio:.1}×"))
 }
 
 impl fmt::Display for Table {
@@ -129,8 +135,8 @@ impl fmt::Display for Table {
         )?;
         for row in &self.rows {
             let (tenure, bare) = (row.tenure.as_ref(), row.bare.as_ref());
-            let (peer, tls) = (row.openbao.as_ref(), row.tls.as_ref());
-            let written = match row.operation.reads() {
+            let (openbao, tls) = (row.openbao.as_ref(), row.tls.as_ref());
+            let written = match row.operation.is_read() {
                 true => "–".to_owned(),
                 false => format!(
                     "{:.1}, {:.0}, {:.1}",
@@ -145,14 +151,18 @@ impl fmt::Display for Table {
                 rate(tenure),
                 rate(bare),
                 percent(tenure, bare),
-                rate(peer),
-                times(tenure, peer),
+                rate(openbao),
+                times(tenure, openbao),
                 rate(tls),
                 percent(tls, tenure),
             )?;
         }
-        for row in self.rows.iter().filter(|row| !row.answered.is_empty()) {
-            let counts: Vec<String> = row.answered.iter().map(u64::to_string).collect();
+        for row in self
+            .rows
+            .iter()
+            .filter(|row| !row.served_locally.is_empty())
+        {
+            let counts: Vec<String> = row.served_locally.iter().map(u64::to_string).collect();
             writeln!(
                 f,
                 "\n{} on the {} node: requests served by each node: {}; none were forwarded.",
@@ -179,31 +189,31 @@ impl fmt::Display for Table {
 mod tests {
     use super::*;
 
-    fn sample(generator: f64) -> Sample {
+    fn sample(generator_cpu: f64) -> Sample {
         Sample {
             rate: 100.0,
             p50_ms: 1.0,
             p99_ms: 2.0,
             failures: 0,
             first_failure: None,
-            generator,
+            generator_cpu,
             cut_short: None,
         }
     }
 
     #[test]
-    fn what_the_generator_bounds_is_marked_and_its_ratios_are_in_parentheses() {
+    fn generator_bound_rates_are_marked_and_their_ratios_parenthesized() {
         let row = |tenure| Row {
             operation: Operation::Create,
-            through: Through::Active,
-            written: Written::default(),
-            answered: Vec::new(),
+            through: TargetNode::Active,
+            written: WriteStats::default(),
+            served_locally: Vec::new(),
             tenure: Some(tenure),
             tls: None,
             bare: Some(sample(0.5)),
             openbao: None,
         };
-        let shown = |tenure| {
+        let render = |tenure| {
             let table = Table {
                 nodes: 1,
                 clients: 1,
@@ -212,9 +222,9 @@ mod tests {
             };
             table.to_string()
         };
-        let free = shown(sample(0.84));
+        let free = render(sample(0.84));
         assert!(free.contains("| 100 % |") && !free.contains('†'), "{free}");
-        let bound = shown(sample(0.86));
+        let bound = render(sample(0.86));
         assert!(bound.contains("| (100 %) |"), "{bound}");
         assert_eq!(bound.matches('†').count(), 2, "{bound}");
     }

@@ -37,7 +37,7 @@ fn is_long_with_one_dash(word: &OsStr) -> bool {
 mod tests {
     use super::*;
 
-    fn passed(words: &[&str]) -> Vec<String> {
+    fn normalized(words: &[&str]) -> Vec<String> {
         double_dashes(words.iter().map(OsString::from))
             .into_iter()
             .map(|word| word.into_string().unwrap())
@@ -45,9 +45,9 @@ mod tests {
     }
 
     #[test]
-    fn long_flags_get_their_second_dash() {
+    fn long_flags_get_a_second_dash() {
         assert_eq!(
-            passed(&[
+            normalized(&[
                 "tenure", "token", "create", "-ttl=10h", "--ttl", "10h", "-ttl", "10h"
             ]),
             [
@@ -64,19 +64,19 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_stays() {
+    fn other_arguments_are_unchanged() {
         let words = [
             "tenure", "-h", "-n=5", "-n", "5", "-", "-5s", "@file", "--", "-ttl=1h", "-x",
         ];
-        assert_eq!(passed(&words), words);
-        assert_eq!(passed(&["-tenure"]), ["-tenure"]);
-        assert!(passed(&[]).is_empty());
+        assert_eq!(normalized(&words), words);
+        assert_eq!(normalized(&["-tenure"]), ["-tenure"]);
+        assert!(normalized(&[]).is_empty());
     }
 
     #[test]
-    fn a_value_with_dashes_and_equals_is_not_touched() {
+    fn values_with_dashes_and_equals_are_unchanged() {
         assert_eq!(
-            passed(&["t", "-metadata", "a=-b", "-metadata=k=v"]),
+            normalized(&["t", "-metadata", "a=-b", "-metadata=k=v"]),
             ["t", "--metadata", "a=-b", "--metadata=k=v"]
         );
     }

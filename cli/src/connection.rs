@@ -69,11 +69,11 @@ impl ConnectionArgs {
             .addresses(addresses.split(',').map(str::trim))
             .deadline(DEADLINE)
             .retry_window(RETRY_WINDOW)
-            .note_request_ids();
-        let unreadable =
+            .record_request_ids();
+        let read_error =
             |path: &str, error| Failure::local(format!("Error reading {path}: {error}"));
         if let Some(path) = self.ca_cert.clone().or_else(|| env.setting("CACERT")) {
-            let pem = fs::read(&path).map_err(|error| unreadable(&path, error))?;
+            let pem = fs::read(&path).map_err(|error| read_error(&path, error))?;
             builder = builder.ca_pem(pem);
         } else if let Some(pem) = env.setting("CACERT_BYTES") {
             builder = builder.ca_pem(pem);
@@ -85,8 +85,8 @@ impl ConnectionArgs {
             (None, None) => {}
             (Some(certificate), Some(key)) => {
                 let pem = fs::read(&certificate);
-                let pem = pem.map_err(|error| unreadable(&certificate, error))?;
-                let secret = fs::read_to_string(&key).map_err(|error| unreadable(&key, error))?;
+                let pem = pem.map_err(|error| read_error(&certificate, error))?;
+                let secret = fs::read_to_string(&key).map_err(|error| read_error(&key, error))?;
                 builder = builder.client_certificate(pem, Secret::new(secret));
             }
             _ => {
@@ -117,7 +117,7 @@ mod tests {
             address: address.map(str::to_owned),
             ..Default::default()
         };
-        let env = Env::of(&[("VAULT_ADDR", "http://b:1")]);
+        let env = Env::from_pairs(&[("VAULT_ADDR", "http://b:1")]);
         let addresses = |args: &ConnectionArgs, env: &Env| {
             let client = args.anonymous(env).unwrap();
             client.addresses().map(str::to_owned).collect::<Vec<_>>()

@@ -23,12 +23,12 @@ pub(crate) const HELP: &str = "Pass fields as key=value. key=@file reads the val
      users of this machine can see command arguments.";
 
 /// Parses the data arguments, reading any files that they name.
-pub(crate) async fn fields(words: &[String]) -> Result<Fields, Failure> {
+pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
     let mut fields = Fields::new();
     let mut stdin_is_read = false;
-    for word in words {
-        let (key, source) = match word.split_once('=') {
-            None if word == "-" || word.starts_with('@') => (None, word.as_str()),
+    for argument in arguments {
+        let (key, source) = match argument.split_once('=') {
+            None if argument == "-" || argument.starts_with('@') => (None, argument.as_str()),
             None | Some(("", _)) => {
                 return Err(Failure::local(
                     "Error: invalid field: use key=value, key=@file or key=-, or @file or - \
@@ -43,13 +43,13 @@ pub(crate) async fn fields(words: &[String]) -> Result<Fields, Failure> {
             ));
         }
         let value = match source {
-            "-" => text("standard input", stdin().await)?,
+            "-" => decode_utf8("standard input", stdin().await)?,
             // `key=\@x` escapes the `@` and yields the value `@x`, as in Vault.
             _ if key.is_some() && source.starts_with("\\@") => {
                 source.get(1..).unwrap_or_default().to_owned()
             }
             _ => match source.strip_prefix('@') {
-                Some(path) => text(path, File::open(path).and_then(all))?,
+                Some(path) => decode_utf8(path, File::open(path).and_then(read_bounded))?,
                 None => source.to_owned(),
             },
         };
@@ -76,23 +76,25 @@ pub(crate) fn object(fields: &Fields) -> Result<String, Failure> {
 }
 
 async fn stdin() -> io::Result<Vec<u8>> {
-    let read = tokio::task::spawn_blocking(|| all(io::stdin().lock()));
+    let read = tokio::task::spawn_blocking(|| read_bounded(io::stdin().lock()));
     read.await
         .unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
-fn all(from: impl Read) -> io::Result<Vec<u8>> {
+fn read_bounded(reader: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    from.take(DATA_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    reader.take(DATA_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > DATA_BYTES_MAX {
         return Err(io::Error::other("input exceeds 1 MiB"));
     }
     Ok(bytes)
 }
 
-fn text(place: &str, read: io::Result<Vec<u8>>) -> Result<String, Failure> {
-    let failed = |why: &dyn std::fmt::Display| {
-        Failure::local(format!("Error reading a value from {place}: {why}"))
+fn decode_utf8(source_name: &str, read: io::Result<Vec<u8>>) -> Result<String, Failure> {
+    let failed = |reason: &dyn std::fmt::Display| {
+        Failure::local(format!(
+            "Error reading a value from {source_name}: {reason}"
+        ))
     };
     let bytes = read.map_err(|error| failed(&error))?;
     String::from_utf8(bytes).map_err(|_| failed(&"input is not valid UTF-8"))
@@ -103,30 +105,34 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn words_become_fields() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("value");
+    async fn arguments_are_parsed_into_fields() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("value");
         std::fs::write(&path, "from file\n").unwrap();
-        let whole = folder.path().join("object");
-        std::fs::write(&whole, r#"{"n": 12345678901234567890123, "k": "old"}"#).unwrap();
-        let words = [
-            format!("@{}", whole.display()),
+        let object_file = dir.path().join("object");
+        std::fs::write(
+            &object_file,
+            r#"{"n": 12345678901234567890123, "k": "old"}"#,
+        )
+        .unwrap();
+        let arguments = [
+            format!("@{}", object_file.display()),
             "k=v=w".to_owned(),
             format!("f=@{}", path.display()),
             "at=\\@x".to_owned(),
             "empty=".to_owned(),
         ];
-        let shown = object(&fields(&words).await.unwrap()).unwrap();
+        let json = object(&fields(&arguments).await.unwrap()).unwrap();
         assert_eq!(
-            shown,
+            json,
             r#"{"at":"@x","empty":"","f":"from file\n","k":"v=w","n":12345678901234567890123}"#
         );
     }
 
     #[tokio::test]
-    async fn what_is_no_field_is_refused_and_not_repeated() {
-        for word in ["canary", "=canary", "k=@/canary/none"] {
-            let failure = fields(&[word.to_owned()]).await.unwrap_err();
+    async fn invalid_field_is_rejected_without_echoing_it() {
+        for argument in ["canary", "=canary", "k=@/canary/none"] {
+            let failure = fields(&[argument.to_owned()]).await.unwrap_err();
             assert_eq!(failure.code(), 1);
         }
         let failure = fields(&["canary".to_owned()]).await.unwrap_err();

@@ -7,7 +7,7 @@ const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
 /// Parses a number of seconds, or numbers with the units d, h, m and s.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let wrong =
+    let invalid =
         || format!("invalid duration {text:?}: use 90 (seconds), 60s, 20m, 10h, 10d or 1h30m");
     if text.starts_with('-') {
         return Err(format!("invalid duration {text:?}: must not be negative"));
@@ -31,9 +31,9 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
             'h' => 3_600,
             'm' => 60,
             's' => 1,
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        let value = number.take().ok_or_else(wrong)?;
+        let value = number.take().ok_or_else(invalid)?;
         total = value
             .checked_mul(seconds)
             .and_then(|part| total.checked_add(part))
@@ -44,7 +44,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         // A bare number is seconds. A trailing number without a unit (`1h30`) is invalid.
         (Some(seconds), 0) => total = seconds,
         (None, 1..) => {}
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     }
     if total > DURATION_SECONDS_MAX {
         return Err(format!(
@@ -55,7 +55,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 }
 
 /// Formats seconds as Vault's tables do: 768h, 1h30m, 59m59s, 0s.
-pub(crate) fn show(seconds: i64) -> String {
+pub(crate) fn format_seconds(seconds: i64) -> String {
     let sign = if seconds < 0 { "-" } else { "" };
     let seconds = seconds.unsigned_abs();
     let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read() {
+    fn valid_durations_are_parsed() {
         for (text, seconds) in [
             ("90", 90),
             ("0", 0),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_durations_are_rejected() {
         for text in [
             "",
             "h",
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_shown() {
+    fn durations_are_formatted() {
         for (seconds, text) in [
             (0, "0s"),
             (59, "59s"),
@@ -127,7 +127,7 @@ mod tests {
             (2_764_800, "768h"),
             (-5, "-5s"),
         ] {
-            assert_eq!(show(seconds), text);
+            assert_eq!(format_seconds(seconds), text);
         }
     }
 }

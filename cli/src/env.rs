@@ -15,7 +15,7 @@ impl Env {
     }
 
     #[cfg(test)]
-    pub(crate) fn of(pairs: &'static [(&'static str, &'static str)]) -> Self {
+    pub(crate) fn from_pairs(pairs: &'static [(&'static str, &'static str)]) -> Self {
         Self(Box::new(|name| {
             pairs
                 .iter()
@@ -46,12 +46,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tenure_wins_and_empty_counts_as_unset() {
-        let env = Env::of(&[("TENURE_ADDR", "a"), ("VAULT_ADDR", "b")]);
+    fn tenure_prefix_takes_precedence_and_empty_counts_as_unset() {
+        let env = Env::from_pairs(&[("TENURE_ADDR", "a"), ("VAULT_ADDR", "b")]);
         assert_eq!(env.setting("ADDR").as_deref(), Some("a"));
-        let env = Env::of(&[("TENURE_ADDR", ""), ("VAULT_ADDR", "b")]);
+        let env = Env::from_pairs(&[("TENURE_ADDR", ""), ("VAULT_ADDR", "b")]);
         assert_eq!(env.setting("ADDR").as_deref(), Some("b"));
-        let env = Env::of(&[("VAULT_ADDR", "")]);
+        let env = Env::from_pairs(&[("VAULT_ADDR", "")]);
         assert_eq!(env.setting("ADDR"), None);
         assert_eq!(env.home_file("x"), None);
     }

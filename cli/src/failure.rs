@@ -9,7 +9,7 @@ pub(crate) mod code {
     /// A usage, local or connection error.
     pub(crate) const LOCAL: u8 = 1;
     /// The server rejected the request or found nothing. For `status`: sealed or uninitialized.
-    pub(crate) const REFUSED: u8 = 2;
+    pub(crate) const REJECTED: u8 = 2;
     /// Unknown command.
     pub(crate) const UNKNOWN_COMMAND: u8 = 127;
     /// Interrupted by Ctrl-C: 128 + SIGINT.
@@ -33,9 +33,9 @@ impl Failure {
     }
 
     /// Creates the failure for a request that found nothing.
-    pub(crate) fn nothing(message: impl Into<String>) -> Self {
+    pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self {
-            code: code::REFUSED,
+            code: code::REJECTED,
             message: Some(message.into()),
         }
     }
@@ -49,12 +49,12 @@ impl Failure {
     }
 
     /// Creates the failure for a failed request. `action` describes it, such as "creating token".
-    pub(crate) fn call(doing: &str, error: &Error) -> Self {
+    pub(crate) fn call(action: &str, error: &Error) -> Self {
         let code = match error.kind() {
-            ErrorKind::Server => code::REFUSED,
+            ErrorKind::Server => code::REJECTED,
             _ => code::LOCAL,
         };
-        let message = Some(format!("Error {doing}: {error}"));
+        let message = Some(format!("Error {action}: {error}"));
         Self { code, message }.with_hint(error)
     }
 

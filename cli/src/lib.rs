@@ -14,11 +14,11 @@ mod env;
 mod examples;
 mod failure;
 mod help;
-mod moved;
 mod output;
 #[cfg(test)]
 mod reference;
 mod secret_input;
+mod suggest;
 mod token_file;
 
 use std::ffi::OsString;
@@ -103,7 +103,7 @@ fn report(failure: &Failure, console: &mut Console) -> u8 {
 }
 
 /// Prints a clap error and returns the exit code. Help and version go to stdout, errors to stderr.
-fn usage(error: &clap::Error, words: usize, console: &mut Console) -> u8 {
+fn usage(error: &clap::Error, arg_count: usize, console: &mut Console) -> u8 {
     let text = error.render().to_string();
     let code = match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
@@ -114,14 +114,16 @@ fn usage(error: &clap::Error, words: usize, console: &mut Console) -> u8 {
         }
         ErrorKind::InvalidSubcommand => code::UNKNOWN_COMMAND,
         // Without any arguments, exit as for an unknown command.
-        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand if words < 2 => code::UNKNOWN_COMMAND,
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand if arg_count < 2 => {
+            code::UNKNOWN_COMMAND
+        }
         _ => code::LOCAL,
     };
     console.error(text.trim_end());
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
-        let there_are = moved::commands_like(&definition(), word);
-        if !there_are.is_empty() {
-            console.error(&format!("\nDid you mean: {}", there_are.join(", ")));
+        let suggestions = suggest::similar_commands(&definition(), word);
+        if !suggestions.is_empty() {
+            console.error(&format!("\nDid you mean: {}", suggestions.join(", ")));
         }
     }
     code

@@ -29,35 +29,35 @@ pub(crate) enum Source {
 
 impl Source {
     /// Parses an argument that is a secret, `-` or `@file`. `label` names the secret in errors.
-    pub(crate) fn parse(argument: &str, what: &str) -> Result<Self, Failure> {
+    pub(crate) fn parse(argument: &str, label: &str) -> Result<Self, Failure> {
         match argument.strip_prefix('@') {
             Some("") => Err(Failure::local(format!(
-                "Error: missing file name after @ ({what})"
+                "Error: missing file name after @ ({label})"
             ))),
             Some(path) => Ok(Self::File(PathBuf::from(path))),
             None if argument == "-" => Ok(Self::Stdin),
-            None if argument.is_empty() => Err(Failure::local(format!("Error: {what} is empty"))),
+            None if argument.is_empty() => Err(Failure::local(format!("Error: {label} is empty"))),
             None => Ok(Self::Argument(Secret::new(argument))),
         }
     }
 
     /// Reads the secret and trims surrounding whitespace.
-    pub(crate) async fn read(&self, what: &str, console: &mut Console) -> Result<Secret, Failure> {
+    pub(crate) async fn read(&self, label: &str, console: &mut Console) -> Result<Secret, Failure> {
         let secret = match self {
             Self::Argument(secret) => {
-                warn(what, console);
+                warn(label, console);
                 Secret::new(secret.expose().trim())
             }
-            Self::Stdin if io::stdin().is_terminal() => prompt(what, console).await?,
+            Self::Stdin if io::stdin().is_terminal() => prompt(label, console).await?,
             Self::Stdin => {
                 let read = blocking(|| read_all(io::stdin().lock()));
                 read.await
-                    .map_err(|error| unreadable(what, "standard input", &error))?
+                    .map_err(|error| read_error(label, "standard input", &error))?
             }
-            Self::File(path) => read_file(path, what)?,
+            Self::File(path) => read_file(path, label)?,
         };
         if secret.is_empty() {
-            return Err(Failure::local(format!("Error: {what} is empty")));
+            return Err(Failure::local(format!("Error: {label} is empty")));
         }
         Ok(secret)
     }
@@ -65,27 +65,27 @@ impl Source {
     /// Reads the secret's bytes without trimming. On a terminal, reads one line.
     pub(crate) async fn read_bytes(
         &self,
-        what: &str,
+        label: &str,
         console: &mut Console,
     ) -> Result<Zeroizing<Vec<u8>>, Failure> {
         match self {
             Self::Argument(secret) => {
-                warn(what, console);
+                warn(label, console);
                 Ok(Zeroizing::new(secret.expose().as_bytes().to_vec()))
             }
             Self::Stdin if io::stdin().is_terminal() => {
-                let line = prompt_exactly(what, console).await?;
+                let line = prompt_untrimmed(label, console).await?;
                 Ok(Zeroizing::new(line.expose().as_bytes().to_vec()))
             }
             Self::Stdin => {
                 let read = tokio::task::spawn_blocking(|| all_bytes(io::stdin().lock()));
                 read.await
                     .unwrap_or_else(|error| Err(io::Error::other(error)))
-                    .map_err(|error| unreadable(what, "standard input", &error))
+                    .map_err(|error| read_error(label, "standard input", &error))
             }
             Self::File(path) => File::open(path)
                 .and_then(all_bytes)
-                .map_err(|error| unreadable(what, &path.display().to_string(), &error)),
+                .map_err(|error| read_error(label, &path.display().to_string(), &error)),
         }
     }
 }
@@ -96,45 +96,45 @@ pub(crate) async fn password(
     source: Option<Source>,
     console: &mut Console,
 ) -> Result<Secret, Failure> {
-    let what = "Password";
+    let label = "Password";
     let Some(source) = source else {
-        return prompt_exactly(what, console).await;
+        return prompt_untrimmed(label, console).await;
     };
-    let bytes = source.read_bytes(what, console).await?;
+    let bytes = source.read_bytes(label, console).await?;
     let text = std::str::from_utf8(&bytes)
-        .map_err(|_| Failure::local(format!("Error: {what} is not valid UTF-8")))?;
-    Ok(without_line_end(text))
+        .map_err(|_| Failure::local(format!("Error: {label} is not valid UTF-8")))?;
+    Ok(strip_newline(text))
 }
 
 /// Warns that a secret was passed as an argument.
-fn warn(what: &str, console: &mut Console) {
+fn warn(label: &str, console: &mut Console) {
     console.error(&format!(
-        "WARNING! {what} was passed on the command line, where other users of this machine \
+        "WARNING! {label} was passed on the command line, where other users of this machine \
          can read it. Use - to read it from standard input, or @file."
     ));
 }
 
 /// Prompts for a secret on the terminal, with echo off.
-pub(crate) async fn prompt(what: &str, console: &mut Console) -> Result<Secret, Failure> {
-    let line = prompt_exactly(what, console).await?;
+pub(crate) async fn prompt(label: &str, console: &mut Console) -> Result<Secret, Failure> {
+    let line = prompt_untrimmed(label, console).await?;
     Ok(trimmed(line.expose()))
 }
 
 /// Like [`prompt`], but keeps surrounding whitespace, which may be part of a password.
-async fn prompt_exactly(what: &str, console: &mut Console) -> Result<Secret, Failure> {
+async fn prompt_untrimmed(label: &str, console: &mut Console) -> Result<Secret, Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::local(format!(
-            "Error: cannot prompt for {what}: standard input is not a terminal.\nUse - to \
+            "Error: cannot prompt for {label}: standard input is not a terminal.\nUse - to \
              read it from standard input, or @file to read it from a file."
         )));
     }
-    let failed = |error: &io::Error| unreadable(what, "the terminal", error);
+    let failed = |error: &io::Error| read_error(label, "the terminal", error);
     let echo = EchoOff::new().map_err(|error| failed(&error))?;
-    eprint_prompt(what);
+    eprint_prompt(label);
     let line = blocking(|| {
         let mut line = Zeroizing::new(String::new());
         io::stdin().lock().read_line(&mut line)?;
-        Ok(without_line_end(&line))
+        Ok(strip_newline(&line))
     })
     .await;
     drop(echo);
@@ -144,10 +144,10 @@ async fn prompt_exactly(what: &str, console: &mut Console) -> Result<Secret, Fai
 }
 
 /// Writes the prompt to standard error, so that standard output can be piped.
-fn eprint_prompt(what: &str) {
+fn eprint_prompt(label: &str) {
     use std::io::Write;
     let mut err = io::stderr().lock();
-    let _ = write!(err, "{what} (will be hidden): ").and_then(|()| err.flush());
+    let _ = write!(err, "{label} (will be hidden): ").and_then(|()| err.flush());
 }
 
 /// Runs a blocking read on another thread, so that the runtime can still handle Ctrl-C.
@@ -160,24 +160,26 @@ where
         .unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
-fn read_file(path: &Path, what: &str) -> Result<Secret, Failure> {
+fn read_file(path: &Path, label: &str) -> Result<Secret, Failure> {
     File::open(path)
         .and_then(read_all)
-        .map_err(|error| unreadable(what, &path.display().to_string(), &error))
+        .map_err(|error| read_error(label, &path.display().to_string(), &error))
 }
 
-fn read_all(from: impl Read) -> io::Result<Secret> {
+fn read_all(reader: impl Read) -> io::Result<Secret> {
     let mut text = Zeroizing::new(String::new());
-    from.take(SECRET_BYTES_MAX + 1).read_to_string(&mut text)?;
+    reader
+        .take(SECRET_BYTES_MAX + 1)
+        .read_to_string(&mut text)?;
     if text.len() as u64 > SECRET_BYTES_MAX {
         return Err(io::Error::other("input exceeds 64 KiB"));
     }
     Ok(trimmed(&text))
 }
 
-fn all_bytes(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
+fn all_bytes(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
-    from.take(SECRET_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    reader.take(SECRET_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > SECRET_BYTES_MAX {
         return Err(io::Error::other("input exceeds 64 KiB"));
     }
@@ -189,13 +191,13 @@ fn trimmed(text: &str) -> Secret {
     Secret::new(text.trim())
 }
 
-fn without_line_end(text: &str) -> Secret {
+fn strip_newline(text: &str) -> Secret {
     let text = text.strip_suffix('\n').unwrap_or(text);
     Secret::new(text.strip_suffix('\r').unwrap_or(text))
 }
 
-fn unreadable(what: &str, place: &str, error: &io::Error) -> Failure {
-    Failure::local(format!("Error reading {what} from {place}: {error}"))
+fn read_error(label: &str, source_name: &str, error: &io::Error) -> Failure {
+    Failure::local(format!("Error reading {label} from {source_name}: {error}"))
 }
 
 /// Disables terminal echo until dropped, which also happens on Ctrl-C.
@@ -223,11 +225,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_argument_is_the_secret_or_says_where_it_is() {
+    async fn argument_is_a_secret_stdin_or_a_file() {
         let mut console = Console::new();
-        let given = Source::parse("hvs.canary", "the token").unwrap();
-        assert!(!format!("{given:?}").contains("canary"));
-        let secret = given.read("the token", &mut console).await.unwrap();
+        let argument = Source::parse("hvs.canary", "the token").unwrap();
+        assert!(!format!("{argument:?}").contains("canary"));
+        let secret = argument.read("the token", &mut console).await.unwrap();
         assert_eq!(secret.expose(), "hvs.canary");
         assert!(Source::parse("@", "the token").is_err());
         assert!(Source::parse("", "the token").is_err());
@@ -237,9 +239,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn files_are_read_without_their_line_end_and_within_a_bound() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("token");
+    async fn files_are_trimmed_and_size_limited() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
         let mut console = Console::new();
         let source = Source::File(path.clone());
         assert!(source.read("the token", &mut console).await.is_err());

@@ -14,16 +14,16 @@ use zeroize::Zeroizing;
 use crate::{console::Console, env::Env, failure::Failure};
 
 /// Tenure's token file. It is read first, and is the only one that is written.
-const OWN: &str = ".tenure-token";
+const TENURE_TOKEN_FILE: &str = ".tenure-token";
 /// The Vault CLI's token file.
-const VAULTS: &str = ".vault-token";
+const VAULT_TOKEN_FILE: &str = ".vault-token";
 
 /// Returns the current token, if there is one.
 pub(crate) fn find(env: &Env, console: &mut Console) -> Result<Option<Secret>, Failure> {
     if let Some(token) = env.setting("TOKEN") {
         return Ok(Some(Secret::new(token)));
     }
-    for name in [OWN, VAULTS] {
+    for name in [TENURE_TOKEN_FILE, VAULT_TOKEN_FILE] {
         let Some(path) = env.home_file(name) else {
             continue;
         };
@@ -59,7 +59,7 @@ fn read(path: &Path, console: &mut Console) -> Result<Option<Secret>, Failure> {
 /// Stores the token in a file that only its owner can read, and returns the file's path.
 pub(crate) fn store(token: &str, env: &Env) -> io::Result<PathBuf> {
     let path = env
-        .home_file(OWN)
+        .home_file(TENURE_TOKEN_FILE)
         .ok_or_else(|| io::Error::other("HOME is not set"))?;
     let mut file = OpenOptions::new()
         .write(true)

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use fake::{Fake, PROOF, ROOT, Running, SHARE, Step, refusal};
+use fake::{CREDENTIALS, Fake, ROOT, RunningFake, SHARE, Step, error_status};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tenure_proto::v1::{self, remove_peer_request::Peer};
@@ -22,11 +22,11 @@ use tonic::Code;
 mod fake;
 
 /// The timeout for each command.
-const BOUND: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A fake server and a home directory for the binary.
 struct Setup {
-    server: Running,
+    server: RunningFake,
     home: TempDir,
     env: BTreeMap<String, String>,
 }
@@ -68,7 +68,7 @@ impl Setup {
     }
 
     async fn run(&self, args: &[&str]) -> Output {
-        timeout(BOUND, self.command(args).output())
+        timeout(TIMEOUT, self.command(args).output())
             .await
             .unwrap()
             .unwrap()
@@ -80,7 +80,7 @@ impl Setup {
         // The command may fail before it reads its input.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
-        timeout(BOUND, child.wait_with_output())
+        timeout(TIMEOUT, child.wait_with_output())
             .await
             .unwrap()
             .unwrap()
@@ -159,17 +159,17 @@ async fn token_create_sends_every_flag() {
 }
 
 #[tokio::test]
-async fn token_create_without_flags_leaves_the_choice_to_the_server() {
+async fn token_create_without_flags_sends_no_settings() {
     let setup = Setup::new().await;
     setup.run(&["token", "create", "-ttl=0"]).await;
     let sent = setup.fake().state().last_create.clone().unwrap();
     // Only the request ID is set, which makes retries safe.
     assert!(!sent.request_id.is_empty());
-    let nothing = v1::CreateTokenRequest {
+    let empty = v1::CreateTokenRequest {
         request_id: sent.request_id.clone(),
         ..Default::default()
     };
-    assert_eq!(sent, nothing);
+    assert_eq!(sent, empty);
 }
 
 #[tokio::test]
@@ -203,11 +203,11 @@ async fn token_create_shows_table_json_yaml_and_a_field() {
     assert!(out(&output).contains("token_duration       768h\n"));
     assert!(err(&output).contains("Policy \"unknown\" does not exist"));
 
-    let answer = setup.json(&create).await;
-    assert_eq!(answer["auth"]["client_token"], "hvs.fake-canary-2");
-    assert_eq!(answer["auth"]["lease_duration"], 2_764_800);
+    let response = setup.json(&create).await;
+    assert_eq!(response["auth"]["client_token"], "hvs.fake-canary-2");
+    assert_eq!(response["auth"]["lease_duration"], 2_764_800);
     assert_eq!(
-        answer["warnings"],
+        response["warnings"],
         json!(["Policy \"unknown\" does not exist"])
     );
 
@@ -230,10 +230,13 @@ async fn token_create_shows_table_json_yaml_and_a_field() {
 }
 
 #[tokio::test]
-async fn token_lookup_takes_the_token_from_everywhere_but_the_arguments() {
+async fn token_lookup_accepts_stdin_file_accessor_and_argument() {
     let setup = Setup::new().await;
-    let answer = setup.json(&["token", "create", "-policy=default"]).await;
-    let token = answer["auth"]["client_token"].as_str().unwrap().to_owned();
+    let response = setup.json(&["token", "create", "-policy=default"]).await;
+    let token = response["auth"]["client_token"]
+        .as_str()
+        .unwrap()
+        .to_owned();
 
     let own = setup.json(&["token", "lookup"]).await;
     assert_eq!(own["data"]["path"], "auth/token/root");
@@ -274,8 +277,11 @@ async fn token_lookup_takes_the_token_from_everywhere_but_the_arguments() {
 #[tokio::test]
 async fn token_renew_and_revoke_reach_their_targets() {
     let setup = Setup::new().await;
-    let answer = setup.json(&["token", "create", "-policy=default"]).await;
-    let token = answer["auth"]["client_token"].as_str().unwrap().to_owned();
+    let response = setup.json(&["token", "create", "-policy=default"]).await;
+    let token = response["auth"]["client_token"]
+        .as_str()
+        .unwrap()
+        .to_owned();
 
     let output = setup.run(&["token", "renew", "-increment=1h"]).await;
     assert_eq!(code(&output), 0, "{}", err(&output));
@@ -331,18 +337,18 @@ async fn token_renew_and_revoke_reach_their_targets() {
 }
 
 #[tokio::test]
-async fn an_orphan_is_made_by_either_right() {
+async fn orphan_creation_falls_back_to_sudo() {
     let setup = Setup::new().await;
     let denied = || {
-        Step::Fail(refusal(
+        Step::Fail(error_status(
             Code::PermissionDenied,
             "PERMISSION_DENIED",
             Some("no"),
         ))
     };
     setup.fake().push(denied());
-    let made = setup.run(&["token", "create", "-orphan"]).await;
-    assert_eq!(code(&made), 0, "{}", err(&made));
+    let created = setup.run(&["token", "create", "-orphan"]).await;
+    assert_eq!(code(&created), 0, "{}", err(&created));
     let sent = setup.fake().state().last_create.clone().unwrap();
     assert!(sent.no_parent && !sent.orphan, "{sent:?}");
 
@@ -356,7 +362,7 @@ async fn an_orphan_is_made_by_either_right() {
 }
 
 #[tokio::test]
-async fn exit_codes_tell_usage_connection_and_refusal_apart() {
+async fn exit_codes_distinguish_usage_connection_and_server_errors() {
     let mut setup = Setup::new().await;
     for (args, expected) in [
         (&["no-such-command"][..], 127),
@@ -391,7 +397,7 @@ async fn exit_codes_tell_usage_connection_and_refusal_apart() {
     }
     assert!(setup.fake().calls().is_empty());
 
-    setup.fake().push(Step::Fail(refusal(
+    setup.fake().push(Step::Fail(error_status(
         Code::PermissionDenied,
         "DENIED",
         Some("no"),
@@ -399,9 +405,9 @@ async fn exit_codes_tell_usage_connection_and_refusal_apart() {
     assert_eq!(code(&setup.run(&["token", "create"]).await), 2);
 
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let nobody = format!("http://{}", free.local_addr().unwrap());
+    let unreachable = format!("http://{}", free.local_addr().unwrap());
     drop(free);
-    setup.set("TENURE_ADDR", &nobody);
+    setup.set("TENURE_ADDR", &unreachable);
     let output = setup.run(&["token", "lookup"]).await;
     assert_eq!(code(&output), 1);
     assert!(err(&output).contains("refused"), "{}", err(&output));
@@ -409,7 +415,7 @@ async fn exit_codes_tell_usage_connection_and_refusal_apart() {
 }
 
 #[tokio::test]
-async fn status_says_by_its_exit_code_whether_the_server_is_open() {
+async fn status_exit_code_reports_the_seal_state() {
     let mut setup = Setup::new().await;
     // `status` needs no token.
     setup.env.remove("TENURE_TOKEN");
@@ -431,12 +437,12 @@ async fn status_says_by_its_exit_code_whether_the_server_is_open() {
     assert_eq!(code(&setup.run(&["status"]).await), 2);
     setup
         .fake()
-        .push(Step::Fail(refusal(Code::Internal, "BROKEN", None)));
+        .push(Step::Fail(error_status(Code::Internal, "BROKEN", None)));
     assert_eq!(code(&setup.run(&["status"]).await), 1);
 }
 
 #[tokio::test]
-async fn an_operator_initialises_unseals_and_seals() {
+async fn operator_init_unseal_and_seal() {
     let setup = Setup::new().await;
     setup.fake().state().initialized = false;
     let output = setup.run(&["operator", "init", "-status"]).await;
@@ -493,7 +499,7 @@ async fn an_operator_initialises_unseals_and_seals() {
 }
 
 #[tokio::test]
-async fn an_operator_changes_the_cluster() {
+async fn operator_membership_commands() {
     let setup = Setup::new().await;
     let output = setup
         .run(&[
@@ -596,7 +602,7 @@ async fn the_token_comes_from_the_environment_then_from_the_token_files() {
 }
 
 #[tokio::test]
-async fn login_gets_a_token_and_keeps_it_for_the_next_commands() {
+async fn login_stores_the_token_for_later_commands() {
     let mut setup = Setup::new().await;
     let login = ["login", "-method=userpass", "username=ann", "password=-"];
     let output = setup.run_with_input(&login, "canary = 1\n").await;
@@ -606,18 +612,18 @@ async fn login_gets_a_token_and_keeps_it_for_the_next_commands() {
         (sent.path.as_str(), has_token),
         ("userpass/login/ann", false)
     );
-    assert_eq!(String::from_utf8_lossy(&sent.data), PROOF);
-    let shown = out(&output);
-    assert!(shown.starts_with("Success! You are now authenticated."));
+    assert_eq!(String::from_utf8_lossy(&sent.data), CREDENTIALS);
+    let stdout = out(&output);
+    assert!(stdout.starts_with("Success! You are now authenticated."));
     assert!(
-        shown.contains("token                hvs.fake-login-canary\n"),
-        "{shown}"
+        stdout.contains("token                hvs.fake-login-canary\n"),
+        "{stdout}"
     );
     // The token in the environment still takes precedence.
-    let told = err(&output);
+    let stderr = err(&output);
     assert!(
-        told.contains("takes precedence") && told.contains("be careful"),
-        "{told}"
+        stderr.contains("takes precedence") && stderr.contains("be careful"),
+        "{stderr}"
     );
     assert_eq!(
         out(&setup.run(&["print", "token"]).await),
@@ -636,8 +642,8 @@ async fn login_gets_a_token_and_keeps_it_for_the_next_commands() {
     let output = setup
         .run_with_input(&[&login[..], &others].concat(), "canary = 1")
         .await;
-    let answer: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(answer["auth"]["client_token"], "hvs.fake-login-canary");
+    let response: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(response["auth"]["client_token"], "hvs.fake-login-canary");
     let (sent, _) = setup.fake().state().last_login.clone().unwrap();
     assert_eq!(sent.path, "people/login/ann");
     assert!(!file.exists());
@@ -652,12 +658,12 @@ async fn login_gets_a_token_and_keeps_it_for_the_next_commands() {
 }
 
 #[tokio::test]
-async fn login_shows_what_other_systems_have_given() {
+async fn login_sends_kubernetes_and_github_credentials() {
     let mut setup = Setup::new().await;
     setup.env.remove("TENURE_TOKEN");
     let kubernetes = ["login", "-method=kubernetes", "role=shop", "jwt=-"];
     let github = ["login", "-method=github", "-path=hub", "token=-"];
-    for (words, path, data) in [
+    for (args, path, data) in [
         (
             kubernetes,
             "kubernetes/login",
@@ -665,7 +671,7 @@ async fn login_shows_what_other_systems_have_given() {
         ),
         (github, "hub/login", r#"{"token":"canary"}"#),
     ] {
-        let output = setup.run_with_input(&words, "canary\n").await;
+        let output = setup.run_with_input(&args, "canary\n").await;
         let (sent, _) = setup.fake().state().last_login.clone().unwrap();
         assert_eq!((sent.path.as_str(), &*sent.data), (path, data.as_bytes()));
         assert!(!err(&output).contains("canary"), "{}", err(&output));
@@ -677,21 +683,21 @@ async fn login_shows_what_other_systems_have_given() {
     let (sent, _) = setup.fake().state().last_login.clone().unwrap();
     assert_eq!(sent.data, br#"{"token":"other"}"#);
     // The test does not run in a pod, so there is no service account token.
-    for wrong in [
+    for invalid in [
         &["login", "-method=kubernetes", "jwt=canary"][..],
         &["login", "-method=kubernetes", "role=shop"],
         &["login", "-method=github", "canary"],
     ] {
-        let output = setup.run(wrong).await;
-        let told = err(&output);
-        assert!(code(&output) == 1 && !told.contains("canary"), "{told}");
+        let output = setup.run(invalid).await;
+        let stderr = err(&output);
+        assert!(code(&output) == 1 && !stderr.contains("canary"), "{stderr}");
     }
     let output = setup.run(&["auth", "help", "kubernetes"]).await;
     assert!(out(&output).starts_with("Usage: tenure login -method=kubernetes"));
 }
 
 #[tokio::test]
-async fn login_takes_a_token_that_is_there_already() {
+async fn login_accepts_an_existing_token() {
     let mut setup = Setup::new().await;
     setup.env.remove("TENURE_TOKEN");
     let file = setup.home.path().join(".tenure-token");
@@ -717,7 +723,7 @@ async fn login_takes_a_token_that_is_there_already() {
         out(&setup.run(&["print", "token"]).await),
         format!("{ROOT}\n")
     );
-    for wrong in [
+    for invalid in [
         &["login"][..],
         &["login", "-no-print", "-no-store", "-"],
         &["login", "-method=none", "canary=1"],
@@ -726,25 +732,28 @@ async fn login_takes_a_token_that_is_there_already() {
         &["login", "-method=approle", "secret_id=canary"],
         &["auth", "help"],
     ] {
-        let output = setup.run(wrong).await;
-        let told = err(&output);
-        assert_eq!(code(&output), 1, "{wrong:?}: {told}");
-        assert!(!told.is_empty() && !told.contains("canary"), "{told}");
+        let output = setup.run(invalid).await;
+        let stderr = err(&output);
+        assert_eq!(code(&output), 1, "{invalid:?}: {stderr}");
+        assert!(!stderr.is_empty() && !stderr.contains("canary"), "{stderr}");
     }
     let output = setup.run(&["auth", "help", "userpass"]).await;
     assert!(out(&output).starts_with("Usage: tenure login -method=userpass"));
 }
 
 #[tokio::test]
-async fn tls_is_verified_and_a_mistake_gets_a_hint() {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+async fn tls_errors_include_a_hint() {
+    let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let fake = Fake::new();
     let server = fake
-        .serve_tls(&made.cert.pem(), &made.signing_key.serialize_pem())
+        .serve_tls(
+            &certified.cert.pem(),
+            &certified.signing_key.serialize_pem(),
+        )
         .await;
     let mut setup = Setup::new().await;
     let pem = setup.home.path().join("ca.pem");
-    std::fs::write(&pem, made.cert.pem()).unwrap();
+    std::fs::write(&pem, certified.cert.pem()).unwrap();
     let address = format!("https://127.0.0.1:{}", server.address.port());
     setup.set("TENURE_ADDR", &address);
     setup.set("VAULT_CACERT", &pem.display().to_string());
@@ -779,13 +788,13 @@ async fn several_addresses_are_tried_in_turn() {
 }
 
 #[tokio::test]
-async fn a_closed_pipe_is_no_panic() {
+async fn closed_stdout_exits_silently() {
     let setup = Setup::new().await;
     for args in [&["-h"][..], &["token", "lookup"], &["version"]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let child = setup.command(args).stdout(writer).spawn().unwrap();
-        let output = timeout(BOUND, child.wait_with_output())
+        let output = timeout(TIMEOUT, child.wait_with_output())
             .await
             .unwrap()
             .unwrap();
@@ -795,12 +804,12 @@ async fn a_closed_pipe_is_no_panic() {
 }
 
 #[tokio::test]
-async fn ctrl_c_ends_with_130() {
+async fn ctrl_c_exits_with_130() {
     let setup = Setup::new().await;
-    setup.fake().push(Step::Delay(BOUND));
+    setup.fake().push(Step::Delay(TIMEOUT));
     let child = setup.command(&["token", "lookup"]).spawn().unwrap();
     let pid = rustix::process::Pid::from_raw(child.id().unwrap() as i32).unwrap();
-    timeout(BOUND, async {
+    timeout(TIMEOUT, async {
         while setup.fake().calls().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -808,7 +817,7 @@ async fn ctrl_c_ends_with_130() {
     .await
     .unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
-    let output = timeout(BOUND, child.wait_with_output())
+    let output = timeout(TIMEOUT, child.wait_with_output())
         .await
         .unwrap()
         .unwrap();
@@ -817,7 +826,7 @@ async fn ctrl_c_ends_with_130() {
 }
 
 #[tokio::test]
-async fn a_lease_lives_from_grant_to_revoke() {
+async fn lease_grant_lookup_renew_and_revoke() {
     let setup = Setup::new().await;
     // The payload is read byte for byte, including the newline.
     let output = setup
@@ -847,9 +856,9 @@ async fn a_lease_lives_from_grant_to_revoke() {
     );
     assert!(!grant.request_id.is_empty());
 
-    let shown = setup.json(&["lease", "lookup", &id]).await;
-    assert_eq!(shown["data"]["id"], json!(id));
-    assert_eq!(shown["data"]["payload_base64"], "Y2FuYXJ5Cg==");
+    let lookup = setup.json(&["lease", "lookup", &id]).await;
+    assert_eq!(lookup["data"]["id"], json!(id));
+    assert_eq!(lookup["data"]["payload_base64"], "Y2FuYXJ5Cg==");
     assert_eq!(
         out(&setup.run(&["lease", "lookup", "-payload", &id]).await),
         "canary\n"
@@ -904,7 +913,7 @@ async fn leases_are_listed_counted_and_revoked_by_prefix() {
 }
 
 #[tokio::test]
-async fn a_payload_in_the_arguments_is_taken_with_a_warning_that_does_not_repeat_it() {
+async fn payload_argument_warns_without_echoing_it() {
     let setup = Setup::new().await;
     let output = setup.run(&["lease", "grant", "a", "canary"]).await;
     assert_eq!(code(&output), 0, "{}", err(&output));
@@ -924,7 +933,7 @@ async fn a_payload_in_the_arguments_is_taken_with_a_warning_that_does_not_repeat
 }
 
 /// Returns a watch response.
-fn shown(revision: u64, event: Option<v1::LeaseEvent>) -> v1::WatchResponse {
+fn watch_response(revision: u64, event: Option<v1::LeaseEvent>) -> v1::WatchResponse {
     v1::WatchResponse {
         events: event.into_iter().collect(),
         revision,
@@ -933,7 +942,7 @@ fn shown(revision: u64, event: Option<v1::LeaseEvent>) -> v1::WatchResponse {
 }
 
 #[tokio::test]
-async fn a_watch_shows_a_line_an_event_and_says_what_to_do_when_events_are_gone() {
+async fn watch_prints_events_and_explains_compaction() {
     let setup = Setup::new().await;
     let granted = v1::LeaseEvent {
         kind: v1::LeaseEventKind::Granted.into(),
@@ -948,14 +957,17 @@ async fn a_watch_shows_a_line_an_event_and_says_what_to_do_when_events_are_gone(
         subject: Some(v1::lease_event::Subject::TokenAccessor("acc".into())),
         ..Default::default()
     };
-    let compacted = refusal(Code::OutOfRange, "COMPACTED", None);
+    let compacted = error_status(Code::OutOfRange, "COMPACTED", None);
     for _ in 0..2 {
         setup.fake().state().watches.push_back(vec![
-            Ok(shown(7, None)),
-            Ok(shown(8, Some(granted.clone()))),
+            Ok(watch_response(7, None)),
+            Ok(watch_response(8, Some(granted.clone()))),
             Err(tonic::Status::unavailable("the node stops")),
         ]);
-        let rest = vec![Ok(shown(9, Some(token.clone()))), Err(compacted.clone())];
+        let rest = vec![
+            Ok(watch_response(9, Some(token.clone()))),
+            Err(compacted.clone()),
+        ];
         setup.fake().state().watches.push_back(rest);
     }
     let output = setup.run(&["lease", "watch", "-since=7", "a"]).await;
@@ -966,8 +978,8 @@ async fn a_watch_shows_a_line_an_event_and_says_what_to_do_when_events_are_gone(
     // The watch resumed after the last event that it printed.
     assert_eq!(setup.fake().state().watched_from, [Some(7), Some(9)]);
     assert_eq!(code(&output), 2);
-    let told = err(&output);
-    assert!(told.contains("tenure lease list"), "{told}");
+    let stderr = err(&output);
+    assert!(stderr.contains("tenure lease list"), "{stderr}");
     let output = setup.run(&["lease", "watch", "-format=json"]).await;
     let lines: Vec<Value> = out(&output)
         .lines()
@@ -975,23 +987,23 @@ async fn a_watch_shows_a_line_an_event_and_says_what_to_do_when_events_are_gone(
         .collect();
     assert_eq!(lines[0]["lease_id"], json!("a/b"));
     assert_eq!(lines[1]["token_accessor"], json!("acc"));
-    for words in [
+    for args in [
         ["lease", "watch", "-since=0"],
         ["lease", "watch", "-format=xml"],
     ] {
-        assert_eq!(code(&setup.run(&words).await), 1, "{words:?}");
+        assert_eq!(code(&setup.run(&args).await), 1, "{args:?}");
     }
-    let mut nobody = Setup::new().await;
-    nobody.set("TENURE_ADDR", "http://127.0.0.1:1");
-    for words in [["lease", "watch", "a"], ["lease", "keep-alive", "a"]] {
-        let output = nobody.run(&words).await;
+    let mut unreachable = Setup::new().await;
+    unreachable.set("TENURE_ADDR", "http://127.0.0.1:1");
+    for args in [["lease", "watch", "a"], ["lease", "keep-alive", "a"]] {
+        let output = unreachable.run(&args).await;
         assert_eq!(code(&output), 1, "{}", err(&output));
         assert!(err(&output).contains("refused"), "{}", err(&output));
     }
 }
 
 #[tokio::test]
-async fn keep_alive_shows_what_becomes_of_its_leases() {
+async fn keep_alive_reports_the_outcome_for_each_lease() {
     let setup = Setup::new().await;
     let result = |id: &str, reason: &str| v1::LeaseRenewed {
         lease_id: id.into(),
@@ -999,7 +1011,7 @@ async fn keep_alive_shows_what_becomes_of_its_leases() {
 
         ..Default::default()
     };
-    let answer = v1::KeepAliveResponse {
+    let response = v1::KeepAliveResponse {
         results: vec![
             result("a/1", "LEASE_NOT_FOUND"),
             result("a/2", "LEASE_NOT_RENEWABLE"),
@@ -1007,19 +1019,19 @@ async fn keep_alive_shows_what_becomes_of_its_leases() {
         ],
         ..Default::default()
     };
-    setup.fake().state().renewals.push_back(Ok(answer));
+    setup.fake().state().renewals.push_back(Ok(response));
     let output = setup
         .run_with_input(&["lease", "keep-alive", "a/2", "-"], " a/1\n/a/3\n")
         .await;
     assert_eq!(code(&output), 2, "{}", err(&output));
     let mut lines: Vec<_> = out(&output).lines().map(str::to_owned).collect();
     lines.sort();
-    let wanted = [
+    let expected = [
         "gone  a/1  (LEASE_NOT_FOUND)",
         "gone  a/3  (LEASE_NOT_FOUND)",
         "not renewable  a/2",
     ];
-    assert_eq!(lines, wanted);
+    assert_eq!(lines, expected);
     assert_eq!(code(&setup.run(&["lease", "keep-alive"]).await), 1);
     assert_eq!(
         code(

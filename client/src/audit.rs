@@ -3,15 +3,15 @@
 
 use tenure_proto::v1;
 
-use crate::retry::Effect;
+use crate::retry::Idempotency;
 use crate::{call::Client, error::Error};
 
 impl Client {
     /// Lists the node's audit devices, sorted by name.
     pub async fn list_audit_devices(&self) -> Result<Vec<v1::AuditDevice>, Error> {
         let request = v1::ListAuditDevicesRequest {};
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.devices)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.devices)
     }
 
     /// Enables an audit device on the node until its process exits.
@@ -19,7 +19,7 @@ impl Client {
         let request = v1::EnableAuditDeviceRequest {
             device: Some(device),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
@@ -29,7 +29,7 @@ impl Client {
         let request = v1::DisableAuditDeviceRequest {
             path: path.to_owned(),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
@@ -39,7 +39,7 @@ impl Client {
             path: path.to_owned(),
             input: input.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.hash)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.hash)
     }
 }

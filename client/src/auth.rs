@@ -2,7 +2,7 @@
 
 use tenure_proto::v1;
 
-use crate::retry::Effect;
+use crate::retry::Idempotency;
 use crate::{call::Client, error::Error, secret::Secret};
 
 /// The result of a successful login.
@@ -25,13 +25,13 @@ impl Client {
             path: path.to_owned(),
             data: data.to_vec(),
         };
-        let stranger = self.without_token();
+        let unauthenticated = self.without_token();
         // The credentials may be single-use.
-        let answer = stranger.ask(Effect::Once, request).await?;
-        let mut auth = answer
+        let response = unauthenticated.invoke(Idempotency::Once, request).await?;
+        let mut auth = response
             .auth
             .ok_or_else(|| Error::protocol("the server's response has no token"))?;
-        auth.warnings.extend(answer.warnings);
+        auth.warnings.extend(response.warnings);
         let client = self.with_token(Secret::new(auth.client_token.as_str()))?;
         Ok(Login { client, auth })
     }

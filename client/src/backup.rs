@@ -18,13 +18,13 @@ use crate::{
     call::{Client, Scope},
     error::Error,
     limits::{ANSWER_BYTES_MAX, RESTORE_PIECE_BYTES, RESTORE_PIECES_QUEUED, SNAPSHOT_DEADLINE_MS},
-    retry::Effect,
+    retry::Idempotency,
 };
 
 /// A snapshot download. Concatenate its chunks to get the snapshot file, which has an end marker so
 /// that truncation is detected.
 pub struct Snapshot {
-    pieces: Streaming<v1::SaveSnapshotResponse>,
+    chunks: Streaming<v1::SaveSnapshotResponse>,
 }
 
 impl Snapshot {
@@ -33,7 +33,7 @@ impl Snapshot {
     /// # Errors
     /// Fails if the stream is interrupted. The data received so far is then incomplete.
     pub async fn next_chunk(&mut self) -> Result<Option<impl AsRef<[u8]> + use<>>, Error> {
-        let chunk = self.pieces.message().await;
+        let chunk = self.chunks.message().await;
         let chunk = chunk.map_err(|status| Error::from_status(&status, ""))?;
         Ok(chunk.map(|chunk| chunk.data))
     }
@@ -48,12 +48,12 @@ impl Snapshot {
 impl Client {
     /// Starts downloading a snapshot from any node.
     pub async fn save_snapshot(&self) -> Result<Snapshot, Error> {
-        let pieces = self
+        let chunks = self
             .for_snapshots()
             .call(
                 Scope::Cluster,
                 // `Repeatable` would apply the short read timeout to the whole stream.
-                Effect::Once,
+                Idempotency::Once,
                 v1::SaveSnapshotRequest {},
                 |channel: Channel, request| async move {
                     BackupServiceClient::new(channel)
@@ -63,7 +63,7 @@ impl Client {
                 },
             )
             .await?;
-        Ok(Snapshot { pieces })
+        Ok(Snapshot { chunks })
     }
 
     /// Restores a snapshot.
@@ -78,24 +78,24 @@ impl Client {
     where
         R: Read + Send + 'static,
     {
-        let failed: Arc<Mutex<Option<String>>> = Arc::default();
-        let note = Arc::clone(&failed);
+        let read_error: Arc<Mutex<Option<String>>> = Arc::default();
+        let error_slot = Arc::clone(&read_error);
         let open = Arc::new(open);
-        let answer = self
+        let response = self
             .for_snapshots()
             .call(
                 Scope::Cluster,
-                Effect::Once,
+                Idempotency::Once,
                 open,
                 move |channel: Channel, request| {
-                    let note = Arc::clone(&note);
+                    let error_slot = Arc::clone(&error_slot);
                     let request = request.map(|open| {
                         let (parts, queue) = mpsc::channel(RESTORE_PIECES_QUEUED);
                         tokio::task::spawn_blocking(move || {
                             if let Err(error) = send_file(force, &*open, &parts) {
-                                let mut failed =
-                                    note.lock().unwrap_or_else(PoisonError::into_inner);
-                                *failed = Some(error.to_string());
+                                let mut read_error =
+                                    error_slot.lock().unwrap_or_else(PoisonError::into_inner);
+                                *read_error = Some(error.to_string());
                             }
                         });
                         ReceiverStream::new(queue)
@@ -109,20 +109,23 @@ impl Client {
             )
             .await;
         // A read error truncates the stream, so report it instead of the server's resulting error.
-        let failed = failed.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match failed {
+        let read_error = read_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        match read_error {
             Some(reason) => Err(Error::config(format!(
                 "failed to read the snapshot: {reason}"
             ))),
-            None => answer,
+            None => response,
         }
     }
 
     /// Resumes expiration after a restore. Returns the time at which the hold began.
     pub async fn resume_expiration(&self) -> Result<Option<prost_types::Timestamp>, Error> {
         let request = v1::ResumeExpirationRequest {};
-        let answer = self.ask(Effect::Once, request).await?;
-        Ok(answer.held_since)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        Ok(response.held_since)
     }
 
     /// Returns a client with the long snapshot deadline and the normal retry window.
@@ -149,10 +152,10 @@ fn send_file<R: Read>(
         return Ok(());
     }
     loop {
-        let mut piece = vec![0; RESTORE_PIECE_BYTES];
-        let length = file.read(&mut piece)?;
-        piece.truncate(length);
-        if length == 0 || !send(Part::Data(piece.into())) {
+        let mut chunk = vec![0; RESTORE_PIECE_BYTES];
+        let length = file.read(&mut chunk)?;
+        chunk.truncate(length);
+        if length == 0 || !send(Part::Data(chunk.into())) {
             return Ok(());
         }
     }

@@ -30,7 +30,7 @@ pub struct Builder {
     retry_window: Option<Duration>,
     read_attempt: Duration,
     connect_timeout: Duration,
-    note_request_ids: bool,
+    record_request_ids: bool,
 }
 
 impl Builder {
@@ -45,7 +45,7 @@ impl Builder {
             retry_window: None,
             read_attempt: Duration::from_millis(READ_ATTEMPT_MS),
             connect_timeout: Duration::from_millis(CONNECT_TIMEOUT_MS),
-            note_request_ids: false,
+            record_request_ids: false,
         }
     }
 
@@ -129,7 +129,7 @@ impl Builder {
     /// Records the request ID of each response, for [`Client::last_request_id`].
     #[must_use]
     pub fn record_request_ids(mut self) -> Self {
-        self.note_request_ids = true;
+        self.record_request_ids = true;
         self
     }
 
@@ -163,25 +163,26 @@ impl Builder {
                 deadline: self.deadline,
                 retry_window: self.retry_window,
                 read_attempt: self.read_attempt,
-                request_id: self.note_request_ids.then(Arc::default),
+                request_id: self.record_request_ids.then(Arc::default),
                 wrapping: None,
             },
         ))
     }
 
     fn node(&self, address: &str) -> Result<Node, Error> {
-        let bad = |why: &str| Error::config(format!("invalid address {address:?}: {why}"));
+        let invalid =
+            |reason: &str| Error::config(format!("invalid address {address:?}: {reason}"));
         let uri: http::Uri = address
             .parse()
-            .map_err(|_| bad("must be a URL such as https://host:port"))?;
+            .map_err(|_| invalid("must be a URL such as https://host:port"))?;
         if uri.host().is_none_or(str::is_empty) {
-            return Err(bad("the host is missing"));
+            return Err(invalid("the host is missing"));
         }
         if uri
             .path_and_query()
             .is_some_and(|path| path.as_str() != "/")
         {
-            return Err(bad("must not have a path"));
+            return Err(invalid("must not have a path"));
         }
         // Credentials in a URL are never used, and would leak into error messages.
         if uri
@@ -193,18 +194,18 @@ impl Builder {
             ));
         }
         // The `http` crate accepts any text as a port, and then reports that there is none.
-        let host_alone = uri.authority().map(|authority| authority.as_str()) == uri.host();
-        if !host_alone && uri.port_u16().is_none() {
-            return Err(bad("the port must be a number up to 65535"));
+        let has_no_port = uri.authority().map(|authority| authority.as_str()) == uri.host();
+        if !has_no_port && uri.port_u16().is_none() {
+            return Err(invalid("the port must be a number up to 65535"));
         }
         let tls = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(bad("must start with https:// or http://")),
+            _ => return Err(invalid("must start with https:// or http://")),
         };
         let mut endpoint = Endpoint::from(uri)
             .user_agent(USER_AGENT)
-            .map_err(|error| bad(&error.to_string()))?
+            .map_err(|error| invalid(&error.to_string()))?
             .connect_timeout(self.connect_timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_millis(KEEP_ALIVE_INTERVAL_MS))
@@ -212,7 +213,7 @@ impl Builder {
         if tls {
             endpoint = endpoint
                 .tls_config(self.tls_config()?)
-                .map_err(|error| bad(&with_sources(&error)))?;
+                .map_err(|error| invalid(&with_sources(&error)))?;
         }
         Ok(Node {
             address: address.trim_end_matches('/').to_owned(),
@@ -285,7 +286,7 @@ mod tests {
     use crate::ErrorKind;
 
     #[tokio::test]
-    async fn bad_input_is_refused_before_any_call() {
+    async fn build_rejects_invalid_configuration() {
         for address in [
             "",
             "host:8200",
@@ -332,8 +333,8 @@ mod tests {
             .token(Secret::new("hvs.canary"));
         assert!(!format!("{builder:?}").contains("canary"));
         let client = builder.build().unwrap();
-        let shown = format!("{client:?} {client:#?}");
-        assert!(!shown.contains("canary"), "{shown}");
-        assert!(shown.contains("127.0.0.1:1"), "{shown}");
+        let output = format!("{client:?} {client:#?}");
+        assert!(!output.contains("canary"), "{output}");
+        assert!(output.contains("127.0.0.1:1"), "{output}");
     }
 }

@@ -28,7 +28,7 @@ use crate::{
     codec::BytesCodec,
     error::{Error, REQUEST_ID},
     limits::ANSWER_BYTES_MAX,
-    retry::{Effect, backoff, may_repeat},
+    retry::{Idempotency, backoff, may_retry},
     secret::Secret,
     wrapping::Wrapping,
 };
@@ -135,19 +135,23 @@ impl Client {
     }
 
     /// Makes a unary call on any node, retrying until it succeeds, fails permanently or times out.
-    pub(crate) async fn ask<R: Rpc>(&self, effect: Effect, request: R) -> Result<R::Answer, Error> {
-        let answer = self.send(Scope::Cluster, effect, R::METHOD, encode(&request));
-        decode(answer.await?)
+    pub(crate) async fn invoke<R: Rpc>(
+        &self,
+        effect: Idempotency,
+        request: R,
+    ) -> Result<R::Answer, Error> {
+        let response = self.send(Scope::Cluster, effect, R::METHOD, encode(&request));
+        decode(response.await?)
     }
 
     /// Makes a unary call on the first address only.
-    pub(crate) async fn ask_first<R: Rpc>(
+    pub(crate) async fn invoke_first_node<R: Rpc>(
         &self,
-        effect: Effect,
+        effect: Idempotency,
         request: R,
     ) -> Result<R::Answer, Error> {
-        let answer = self.send(Scope::FirstNode, effect, R::METHOD, encode(&request));
-        decode(answer.await?)
+        let response = self.send(Scope::FirstNode, effect, R::METHOD, encode(&request));
+        decode(response.await?)
     }
 
     /// Sends an encoded unary request. The future is boxed, so that it is compiled once instead of
@@ -155,10 +159,10 @@ impl Client {
     pub(crate) fn send(
         &self,
         scope: Scope,
-        effect: Effect,
+        effect: Idempotency,
         method: &'static str,
         message: Bytes,
-    ) -> Sending<'_> {
+    ) -> ResponseFuture<'_> {
         let call = move |channel, request| unary(channel, method, request);
         Box::pin(self.call(scope, effect, message, call))
     }
@@ -167,7 +171,7 @@ impl Client {
     pub(crate) async fn call<Q, A, F, R>(
         &self,
         scope: Scope,
-        effect: Effect,
+        effect: Idempotency,
         message: Q,
         send: F,
     ) -> Result<A, Error>
@@ -192,37 +196,37 @@ impl Client {
             let Some(node) = self.nodes.get(index) else {
                 return Err(Error::config("no server address is configured"));
             };
-            let left = end.saturating_duration_since(Instant::now());
+            let remaining = end.saturating_duration_since(Instant::now());
             // An earlier error is more informative than a timeout.
-            if left.is_zero() {
-                let late = || Error::deadline(self.settings.deadline, &node.address);
-                return Err(last_failure.unwrap_or_else(late));
+            if remaining.is_zero() {
+                let timed_out = || Error::deadline(self.settings.deadline, &node.address);
+                return Err(last_failure.unwrap_or_else(timed_out));
             }
             let limit = match effect {
-                Effect::Repeatable => left.min(self.settings.read_attempt),
-                Effect::Once => left,
+                Idempotency::Repeatable => remaining.min(self.settings.read_attempt),
+                Idempotency::Once => remaining,
             };
             let request = self.request(message.clone(), limit)?;
             let error = match timeout(limit, send(node.channel.clone(), request)).await {
-                Ok(Ok(answer)) => {
+                Ok(Ok(response)) => {
                     if scope == Scope::Cluster {
                         self.preferred.store(index, Ordering::Relaxed);
                     }
-                    self.note(&answer);
+                    self.record_request_id(&response);
                     if let Some(wrapping) = &self.settings.wrapping
-                        && wrapping.note(answer.metadata())?
+                        && wrapping.record_wrap_info(response.metadata())?
                     {
                         return Err(Error::wrapped());
                     }
-                    return Ok(answer.into_inner());
+                    return Ok(response.into_inner());
                 }
                 Ok(Err(status)) => Error::from_status(&status, &node.address),
                 Err(_) => Error::deadline(limit, &node.address),
             };
-            if scope == Scope::Cluster && may_repeat(Effect::Repeatable, &error) {
+            if scope == Scope::Cluster && may_retry(Idempotency::Repeatable, &error) {
                 self.avoid(&error);
             }
-            if !may_repeat(effect, &error) {
+            if !may_retry(effect, &error) {
                 return Err(error);
             }
             attempt += 1;
@@ -264,7 +268,7 @@ impl Client {
     /// opening has a deadline.
     pub(crate) async fn open<A, F, R>(&self, open: F) -> Result<(A, String), Error>
     where
-        F: FnOnce(Channel, Sign) -> R,
+        F: FnOnce(Channel, StreamMetadata) -> R,
         R: Future<Output = Result<Response<A>, Status>>,
     {
         let index = self.preferred.load(Ordering::Relaxed) % self.nodes.len().max(1);
@@ -273,10 +277,10 @@ impl Client {
         };
         let limit = self.settings.read_attempt.min(self.settings.deadline);
         let mut metadata = MetadataMap::new();
-        self.introduce(&mut metadata);
-        let sign = Sign(self.settings.token.clone(), metadata);
-        match timeout(limit, open(node.channel.clone(), sign)).await {
-            Ok(Ok(answer)) => Ok((answer.into_inner(), node.address.clone())),
+        self.add_common_metadata(&mut metadata);
+        let stream_metadata = StreamMetadata(self.settings.token.clone(), metadata);
+        match timeout(limit, open(node.channel.clone(), stream_metadata)).await {
+            Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),
             Ok(Err(status)) => Err(Error::from_status(&status, &node.address)),
             Err(_) => Err(Error::deadline(limit, &node.address)),
         }
@@ -289,18 +293,18 @@ impl Client {
         slot.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note<A>(&self, answer: &Response<A>) {
+    fn record_request_id<A>(&self, response: &Response<A>) {
         let Some(slot) = &self.settings.request_id else {
             return;
         };
-        let id = answer.metadata().get(REQUEST_ID);
+        let id = response.metadata().get(REQUEST_ID);
         let id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
         *slot.lock().unwrap_or_else(PoisonError::into_inner) = id;
     }
 
     /// Adds the metadata that every call carries. By default a node waits for an active node, but
     /// it may itself be partitioned, so a client with several addresses asks it to fail fast.
-    fn introduce(&self, metadata: &mut MetadataMap) {
+    fn add_common_metadata(&self, metadata: &mut MetadataMap) {
         metadata.insert(REQUEST, MetadataValue::from_static("true"));
         if self.nodes.len() > 1 {
             metadata.insert(WAIT_FOR_READY, MetadataValue::from_static("false"));
@@ -310,21 +314,22 @@ impl Client {
     fn request<Q>(&self, message: Q, limit: Duration) -> Result<tonic::Request<Q>, Error> {
         let mut request = tonic::Request::new(message);
         request.set_timeout(limit);
-        self.introduce(request.metadata_mut());
+        self.add_common_metadata(request.metadata_mut());
         if let Some(token) = &self.settings.token {
             request
                 .metadata_mut()
                 .insert("authorization", authorization(token)?);
         }
         if let Some(wrapping) = &self.settings.wrapping {
-            wrapping.ask(request.metadata_mut());
+            wrapping.add_metadata(request.metadata_mut());
         }
         Ok(request)
     }
 }
 
 /// A pending encoded response.
-pub(crate) type Sending<'a> = Pin<Box<dyn Future<Output = Result<Bytes, Error>> + Send + 'a>>;
+pub(crate) type ResponseFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<Bytes, Error>> + Send + 'a>>;
 
 /// Encodes a message into a buffer that is zeroized on drop.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
@@ -332,8 +337,8 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
 }
 
 /// Decodes a response.
-pub(crate) fn decode<A: Message + Default>(answer: Bytes) -> Result<A, Error> {
-    A::decode(answer).map_err(|_| Error::protocol("failed to decode the server's response"))
+pub(crate) fn decode<A: Message + Default>(response: Bytes) -> Result<A, Error> {
+    A::decode(response).map_err(|_| Error::protocol("failed to decode the server's response"))
 }
 
 async fn unary(
@@ -349,9 +354,9 @@ async fn unary(
 }
 
 /// Adds the token and the common metadata to the request that opens a stream.
-pub(crate) struct Sign(Option<Arc<Secret>>, MetadataMap);
+pub(crate) struct StreamMetadata(Option<Arc<Secret>>, MetadataMap);
 
-impl Sign {
+impl StreamMetadata {
     pub(crate) fn request<Q>(self, message: Q) -> Result<tonic::Request<Q>, Status> {
         let mut request = tonic::Request::new(message);
         *request.metadata_mut() = self.1;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tenure_proto::v1::{self, remove_peer_request::Peer as WirePeer};
 
-use crate::retry::Effect;
-use crate::{call::Client, error::Error, secret::Secret, tokens::wire};
+use crate::retry::Idempotency;
+use crate::{call::Client, error::Error, secret::Secret, tokens::try_proto_duration};
 
 /// Identifies a cluster member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Client {
     /// Returns the cluster's members and status.
     pub async fn cluster_status(&self) -> Result<v1::GetClusterStatusResponse, Error> {
         let request = v1::GetClusterStatusRequest::default();
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Lists the Tenure versions that have run the cluster, oldest first.
@@ -40,7 +40,7 @@ impl Client {
                 page_size: 0,
                 page_token: page_token.clone(),
             };
-            let page = self.ask(Effect::Repeatable, request).await?;
+            let page = self.invoke(Idempotency::Repeatable, request).await?;
             versions.extend(page.versions);
             page_token = page.next_page_token;
             if page_token.is_empty() {
@@ -53,18 +53,18 @@ impl Client {
     /// must be reachable and support it. Older releases refuse to start afterwards.
     pub async fn raise_cluster_version(&self) -> Result<v1::RaiseClusterVersionResponse, Error> {
         let request = v1::RaiseClusterVersionRequest {};
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Creates a join token. If `ttl` is `None`, the server's default applies.
     pub async fn create_join_token(&self, ttl: Option<Duration>) -> Result<JoinToken, Error> {
         let request = v1::CreateJoinTokenRequest {
-            ttl: ttl.map(wire).transpose()?,
+            ttl: ttl.map(try_proto_duration).transpose()?,
         };
-        let answer = self.ask(Effect::Once, request).await?;
+        let response = self.invoke(Idempotency::Once, request).await?;
         Ok(JoinToken {
-            token: Secret::new(answer.join_token),
-            expire_time: answer.expire_time,
+            token: Secret::new(response.join_token),
+            expire_time: response.expire_time,
         })
     }
 
@@ -80,8 +80,8 @@ impl Client {
             join_token: join_token.map_or("", Secret::expose).to_owned(),
             ..v1::JoinRequest::default()
         };
-        let answer = self.ask_first(Effect::Once, request).await?;
-        Ok(answer.node_id)
+        let response = self.invoke_first_node(Idempotency::Once, request).await?;
+        Ok(response.node_id)
     }
 
     /// Removes a member from the cluster.
@@ -92,21 +92,23 @@ impl Client {
                 Peer::Name(name) => WirePeer::Name(name),
             }),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
     /// Returns the metrics of the node at the first address, in the OpenMetrics text format.
     pub async fn metrics(&self) -> Result<String, Error> {
         let request = v1::GetMetricsRequest {};
-        let answer = self.ask_first(Effect::Repeatable, request).await?;
-        Ok(answer.text)
+        let response = self
+            .invoke_first_node(Idempotency::Repeatable, request)
+            .await?;
+        Ok(response.text)
     }
 
     /// Transfers leadership from the active node to another node.
     pub async fn step_down(&self) -> Result<(), Error> {
         let request = v1::StepDownRequest {};
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 }

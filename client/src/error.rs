@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, error::Error as StdError, fmt, time::Duration};
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 use tonic_types::StatusExt;
 
-use crate::retry::{Effect, may_repeat};
+use crate::retry::{Idempotency, may_retry};
 
 /// The domain of Tenure's error details.
 pub(crate) const DOMAIN: &str = "tenure";
@@ -49,10 +49,10 @@ pub enum Applied {
 
 /// An error from a call.
 #[derive(Clone, Debug)]
-pub struct Error(Box<Facts>);
+pub struct Error(Box<ErrorInner>);
 
 #[derive(Clone, Debug)]
-struct Facts {
+struct ErrorInner {
     kind: ErrorKind,
     code: Code,
     reason: Option<String>,
@@ -89,7 +89,7 @@ impl Error {
     /// has no active node, or is rate limiting. This does not mean that a write is safe to retry;
     /// see [`Error::applied`].
     pub fn is_transient(&self) -> bool {
-        may_repeat(Effect::Repeatable, self) || self.reason() == Some("RATE_LIMITED")
+        may_retry(Idempotency::Repeatable, self) || self.reason() == Some("RATE_LIMITED")
     }
 
     /// Returns the human-readable message.
@@ -136,7 +136,7 @@ impl Error {
     }
 
     /// Creates an error from the server's result for one item of a batch.
-    pub(crate) fn of_reason(reason: &str, message: &str) -> Self {
+    pub(crate) fn from_reason(reason: &str, message: &str) -> Self {
         let code = match reason {
             "PERMISSION_DENIED" => Code::PermissionDenied,
             _ => Code::FailedPrecondition,
@@ -163,7 +163,7 @@ impl Error {
     }
 
     fn local(kind: ErrorKind, code: Code, message: impl Into<String>, applied: Applied) -> Self {
-        Self(Box::new(Facts {
+        Self(Box::new(ErrorInner {
             kind,
             code,
             reason: None,
@@ -179,7 +179,7 @@ impl Error {
     /// source.
     pub(crate) fn from_status(status: &Status, address: &str) -> Self {
         let mut error = match transport_failure(status) {
-            Some((kind, code, applied)) => Self::local(kind, code, chain(status), applied),
+            Some((kind, code, applied)) => Self::local(kind, code, cause_chain(status), applied),
             None => Self::from_server(status),
         };
         error.0.address = Some(address.to_owned());
@@ -282,7 +282,7 @@ fn never_sent(error: &(dyn StdError + 'static)) -> bool {
 }
 
 /// Joins an error's causes into one line, because tonic's own message is only "transport error".
-fn chain(status: &Status) -> String {
+fn cause_chain(status: &Status) -> String {
     let mut message = String::new();
     let mut source = status.source();
     while let Some(error) = source {
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn details_of_our_domain_count() {
+    fn tenure_error_details_are_parsed() {
         let error = Error::from_status(
             &status(Code::Unavailable, "tenure", Some("no")),
             "https://a:1",
@@ -335,17 +335,17 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_limit_passes_and_a_full_quota_does_not() {
-        let refused = |reason: &str| {
+    fn rate_limit_is_transient_and_full_quota_is_not() {
+        let is_transient = |reason: &str| {
             let details = ErrorDetails::with_error_info(reason, "tenure", HashMap::new());
             let status = Status::with_error_details(Code::ResourceExhausted, "full", details);
             Error::from_status(&status, "a").is_transient()
         };
-        assert!(refused("RATE_LIMITED") && !refused("QUOTA_EXCEEDED"));
+        assert!(is_transient("RATE_LIMITED") && !is_transient("QUOTA_EXCEEDED"));
     }
 
     #[test]
-    fn the_servers_request_id_is_kept() {
+    fn error_includes_the_server_request_id() {
         let mut status = Status::permission_denied("no");
         status
             .metadata_mut()
@@ -356,22 +356,22 @@ mod tests {
     }
 
     #[test]
-    fn details_of_another_domain_do_not() {
+    fn error_details_of_another_domain_are_ignored() {
         let error = Error::from_status(&status(Code::Unavailable, "proxy", Some("no")), "a");
         assert_eq!(error.reason(), None);
         assert_eq!(error.applied(), Applied::Maybe);
     }
 
     #[test]
-    fn without_details_the_code_decides() {
-        let refused = Error::from_status(&Status::permission_denied("no"), "a");
-        assert_eq!(refused.applied(), Applied::No);
-        let broken = Error::from_status(&Status::internal("oh"), "a");
-        assert_eq!(broken.applied(), Applied::Maybe);
+    fn status_code_determines_applied_without_details() {
+        let denied = Error::from_status(&Status::permission_denied("no"), "a");
+        assert_eq!(denied.applied(), Applied::No);
+        let internal = Error::from_status(&Status::internal("oh"), "a");
+        assert_eq!(internal.applied(), Applied::Maybe);
     }
 
     #[test]
-    fn garbage_in_the_details_is_no_panic() {
+    fn malformed_details_do_not_panic() {
         let status = Status::with_details(Code::Unavailable, "x", vec![0xff; 9].into());
         assert_eq!(Error::from_status(&status, "a").reason(), None);
     }

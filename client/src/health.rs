@@ -8,7 +8,7 @@ use tonic_health::pb::{
 use crate::{
     call::{Client, Scope, decode, encode},
     error::Error,
-    retry::Effect,
+    retry::Idempotency,
 };
 
 /// The health of a service on a node.
@@ -32,17 +32,17 @@ impl Client {
             service: service.to_owned(),
         };
         let client = self.without_token();
-        let answer = client
+        let response = client
             .send(
                 Scope::FirstNode,
-                Effect::Repeatable,
+                Idempotency::Repeatable,
                 "/grpc.health.v1.Health/Check",
                 encode(&request),
             )
             .await
             .and_then(decode::<HealthCheckResponse>);
-        match answer {
-            Ok(answer) => Ok(match answer.status() {
+        match response {
+            Ok(response) => Ok(match response.status() {
                 ServingStatus::Serving => Health::Serving,
                 ServingStatus::NotServing => Health::NotServing,
                 ServingStatus::Unknown | ServingStatus::ServiceUnknown => Health::Unknown,

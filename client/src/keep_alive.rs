@@ -16,7 +16,7 @@ use crate::{
     error::Error,
     leases::service,
     limits::{KEEP_ALIVE_ANSWER_MS, KEEP_ALIVE_LEASES_MAX},
-    retry::{Effect, backoff, may_repeat},
+    retry::{Idempotency, backoff, may_retry},
 };
 
 /// The reason for a renewal that was skipped because the message was full.
@@ -27,14 +27,14 @@ pub(crate) const TOO_MANY_STREAMS: &str = "TOO_MANY_STREAMS";
 /// A stream for bulk lease renewal. See [`Client::keep_alive`].
 pub struct KeepAlive {
     client: Client,
-    open: Option<Open>,
+    open: Option<OpenStream>,
     /// Whether to keep retrying when a node has reached its stream limit.
-    waits_for_room: bool,
+    retry_when_full: bool,
 }
 
-struct Open {
-    send: mpsc::Sender<v1::KeepAliveRequest>,
-    answers: Streaming<v1::KeepAliveResponse>,
+struct OpenStream {
+    sender: mpsc::Sender<v1::KeepAliveRequest>,
+    responses: Streaming<v1::KeepAliveResponse>,
     address: String,
 }
 
@@ -44,7 +44,7 @@ impl Client {
         KeepAlive {
             client: self.clone(),
             open: None,
-            waits_for_room: true,
+            retry_when_full: true,
         }
     }
 }
@@ -52,8 +52,8 @@ impl Client {
 impl KeepAlive {
     /// Makes the stream fail as soon as a node is at its stream limit, for callers that have a
     /// fallback.
-    pub(crate) fn without_waiting_for_room(mut self) -> Self {
-        self.waits_for_room = false;
+    pub(crate) fn fail_fast_when_full(mut self) -> Self {
+        self.retry_when_full = false;
         self
     }
 
@@ -78,17 +78,25 @@ impl KeepAlive {
     ) -> Result<Vec<v1::LeaseRenewed>, Error> {
         let end = Instant::now() + deadline;
         let mut results: Vec<v1::LeaseRenewed> = Vec::with_capacity(renewals.len());
-        while let Some(left) = renewals
+        while let Some(remaining) = renewals
             .get(results.len()..)
-            .filter(|left| !left.is_empty())
+            .filter(|remaining| !remaining.is_empty())
         {
             let message = v1::KeepAliveRequest {
-                renewals: left.iter().take(KEEP_ALIVE_LEASES_MAX).cloned().collect(),
+                renewals: remaining
+                    .iter()
+                    .take(KEEP_ALIVE_LEASES_MAX)
+                    .cloned()
+                    .collect(),
                 tokens: Vec::new(),
             };
-            let left = end.saturating_duration_since(Instant::now());
+            let remaining = end.saturating_duration_since(Instant::now());
             // Leases that did not fit are sent again in the next message.
-            let tried = self.exchange(&message, left).await?.results.into_iter();
+            let tried = self
+                .exchange(&message, remaining)
+                .await?
+                .results
+                .into_iter();
             let before = results.len();
             results.extend(tried.take_while(|result| result.reason != NOT_TRIED));
             if results.len() == before {
@@ -114,9 +122,9 @@ impl KeepAlive {
         let last_start = Instant::now() + deadline;
         let mut failures = 0;
         loop {
-            let left = last_start.saturating_duration_since(Instant::now());
-            let error = match self.send(message.clone(), left).await {
-                Ok(answer) if is_answered(message, &answer) => return Ok(answer),
+            let remaining = last_start.saturating_duration_since(Instant::now());
+            let error = match self.send_message(message.clone(), remaining).await {
+                Ok(response) if is_complete(message, &response) => return Ok(response),
                 Ok(_) => {
                     return Err(Error::protocol(
                         "the server's response does not have one result per renewal",
@@ -125,8 +133,8 @@ impl KeepAlive {
                 Err(error) => error,
             };
             self.open = None;
-            let gives_up = !self.waits_for_room && error.reason() == Some(TOO_MANY_STREAMS);
-            if gives_up || !may_repeat(Effect::Repeatable, &error) {
+            let gives_up = !self.retry_when_full && error.reason() == Some(TOO_MANY_STREAMS);
+            if gives_up || !may_retry(Idempotency::Repeatable, &error) {
                 return Err(error);
             }
             self.client.avoid(&error);
@@ -144,56 +152,56 @@ impl KeepAlive {
         }
     }
 
-    async fn send(
+    async fn send_message(
         &mut self,
         message: v1::KeepAliveRequest,
-        left: Duration,
+        remaining: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
         // Put the stream back only after its response arrives, so that the response to a cancelled
         // call is never mistaken for the next one.
         let mut open = match self.open.take() {
             Some(open) => open,
-            None => self.reopen(left).await?,
+            None => self.reopen(remaining).await?,
         };
-        let wait = Duration::from_millis(KEEP_ALIVE_ANSWER_MS).min(left);
+        let wait = Duration::from_millis(KEEP_ALIVE_ANSWER_MS).min(remaining);
         // If the stream has closed, reading the response reports why.
-        let _ = open.send.send(message).await;
-        match timeout(wait, open.answers.message()).await {
-            Ok(Ok(Some(answer))) => {
+        let _ = open.sender.send(message).await;
+        match timeout(wait, open.responses.message()).await {
+            Ok(Ok(Some(response))) => {
                 self.open = Some(open);
-                Ok(answer)
+                Ok(response)
             }
             Ok(Ok(None)) => {
-                let ended = Status::new(Code::Unavailable, "the server closed the stream");
-                Err(Error::from_status(&ended, &open.address))
+                let closed = Status::new(Code::Unavailable, "the server closed the stream");
+                Err(Error::from_status(&closed, &open.address))
             }
             Ok(Err(status)) => Err(Error::from_status(&status, &open.address)),
             Err(_) => Err(Error::deadline(wait, &open.address)),
         }
     }
 
-    async fn reopen(&self, left: Duration) -> Result<Open, Error> {
-        let (send, messages) = mpsc::channel(1);
-        let (answers, address) = self
+    async fn reopen(&self, remaining: Duration) -> Result<OpenStream, Error> {
+        let (sender, messages) = mpsc::channel(1);
+        let (responses, address) = self
             .client
-            .with_deadline(left)
-            .open(|channel, sign| {
-                let request = sign.request(ReceiverStream::new(messages));
+            .with_deadline(remaining)
+            .open(|channel, stream_metadata| {
+                let request = stream_metadata.request(ReceiverStream::new(messages));
                 async move { service(channel).keep_alive(request?).await }
             })
             .await?;
-        Ok(Open {
-            send,
-            answers,
+        Ok(OpenStream {
+            sender,
+            responses,
             address,
         })
     }
 }
 
 /// Returns whether the response has a result for every entry of the message.
-fn is_answered(message: &v1::KeepAliveRequest, answer: &v1::KeepAliveResponse) -> bool {
-    let mut tokens = message.tokens.iter().zip(&answer.tokens);
-    answer.results.len() == message.renewals.len()
-        && answer.tokens.len() == message.tokens.len()
-        && tokens.all(|(asked, answer)| answer.results.len() == asked.renewals.len())
+fn is_complete(message: &v1::KeepAliveRequest, response: &v1::KeepAliveResponse) -> bool {
+    let mut tokens = message.tokens.iter().zip(&response.tokens);
+    response.results.len() == message.renewals.len()
+        && response.tokens.len() == message.tokens.len()
+        && tokens.all(|(requested, response)| response.results.len() == requested.renewals.len())
 }

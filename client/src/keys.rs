@@ -2,30 +2,30 @@
 
 use tenure_proto::v1::{self, RekeyTarget};
 
-use crate::{call::Client, error::Error, retry::Effect};
+use crate::{call::Client, error::Error, retry::Idempotency};
 
 /// Unwraps a response's status, which is required.
-fn known<T>(part: Option<T>) -> Result<T, Error> {
+fn require_status<T>(part: Option<T>) -> Result<T, Error> {
     part.ok_or_else(|| Error::protocol("the server's response has no status"))
 }
 
 impl Client {
     /// Adds a barrier key, which encrypts all later writes.
     pub async fn rotate(&self) -> Result<(), Error> {
-        self.ask(Effect::Once, v1::RotateRequest {}).await?;
+        self.invoke(Idempotency::Once, v1::RotateRequest {}).await?;
         Ok(())
     }
 
     /// Returns the status of the current barrier key.
     pub async fn key_status(&self) -> Result<v1::GetKeyStatusResponse, Error> {
-        self.ask(Effect::Repeatable, v1::GetKeyStatusRequest {})
+        self.invoke(Idempotency::Repeatable, v1::GetKeyStatusRequest {})
             .await
     }
 
     /// Returns the settings for automatic key rotation.
     pub async fn rotation_config(&self) -> Result<v1::GetRotationConfigResponse, Error> {
         let request = v1::GetRotationConfigRequest {};
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Updates the settings for automatic key rotation. Omitted fields keep their values.
@@ -33,7 +33,7 @@ impl Client {
         &self,
         request: v1::WriteRotationConfigRequest,
     ) -> Result<(), Error> {
-        self.ask(Effect::Repeatable, request).await?;
+        self.invoke(Idempotency::Repeatable, request).await?;
         Ok(())
     }
 
@@ -42,7 +42,7 @@ impl Client {
         &self,
         request: v1::StartRekeyRequest,
     ) -> Result<v1::RekeyStatus, Error> {
-        known(self.ask(Effect::Once, request).await?.status)
+        require_status(self.invoke(Idempotency::Once, request).await?.status)
     }
 
     /// Returns the progress of a rekey.
@@ -50,7 +50,7 @@ impl Client {
         let request = v1::GetRekeyRequest {
             target: target.into(),
         };
-        known(self.ask(Effect::Repeatable, request).await?.status)
+        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
     }
 
     /// Submits one of the current key shares. The response to the last one contains the new shares.
@@ -66,7 +66,7 @@ impl Client {
             share: share.to_vec(),
             nonce: nonce.to_owned(),
         };
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Cancels a rekey. The nonce is required if the client has no token.
@@ -75,7 +75,7 @@ impl Client {
             target: target.into(),
             nonce: nonce.to_owned(),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
@@ -87,7 +87,7 @@ impl Client {
         let request = v1::GetRekeyVerificationRequest {
             target: target.into(),
         };
-        known(self.ask(Effect::Repeatable, request).await?.status)
+        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
     }
 
     /// Submits one of the new shares for verification.
@@ -102,7 +102,7 @@ impl Client {
             share: share.to_vec(),
             nonce: nonce.to_owned(),
         };
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Restarts the verification of the new shares.
@@ -115,7 +115,7 @@ impl Client {
             target: target.into(),
             nonce: nonce.to_owned(),
         };
-        known(self.ask(Effect::Once, request).await?.status)
+        require_status(self.invoke(Idempotency::Once, request).await?.status)
     }
 
     /// Returns the encrypted shares that a rekey backed up.
@@ -126,7 +126,7 @@ impl Client {
         let request = v1::GetRekeyBackupRequest {
             target: target.into(),
         };
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Deletes the backup of encrypted shares.
@@ -134,7 +134,7 @@ impl Client {
         let request = v1::DeleteRekeyBackupRequest {
             target: target.into(),
         };
-        self.ask(Effect::Repeatable, request).await?;
+        self.invoke(Idempotency::Repeatable, request).await?;
         Ok(())
     }
 
@@ -156,13 +156,13 @@ impl Client {
         &self,
         request: v1::StartGenerateRootRequest,
     ) -> Result<v1::StartGenerateRootResponse, Error> {
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Returns the progress of root token generation.
     pub async fn generate_root_status(&self) -> Result<v1::GenerateRootStatus, Error> {
         let request = v1::GetGenerateRootRequest {};
-        known(self.ask(Effect::Repeatable, request).await?.status)
+        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
     }
 
     /// Submits one of the current key shares. Reaching the threshold generates the root token.
@@ -175,7 +175,7 @@ impl Client {
             share: share.to_vec(),
             nonce: nonce.to_owned(),
         };
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Cancels root token generation. The nonce is required if the client has no token.
@@ -183,7 +183,7 @@ impl Client {
         let request = v1::CancelGenerateRootRequest {
             nonce: nonce.to_owned(),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 }

@@ -5,7 +5,10 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use tenure_proto::v1::{self, lease_service_client::LeaseServiceClient};
 use tonic::transport::Channel;
 
-use crate::{call::Client, error::Error, limits::ANSWER_BYTES_MAX, retry::Effect, tokens::wire};
+use crate::{
+    call::Client, error::Error, limits::ANSWER_BYTES_MAX, retry::Idempotency,
+    tokens::try_proto_duration,
+};
 
 pub(crate) fn service(channel: Channel) -> LeaseServiceClient<Channel> {
     LeaseServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
@@ -18,8 +21,8 @@ impl Client {
         &self,
         request: v1::GrantLeaseRequest,
     ) -> Result<v1::GrantLeaseResponse, Error> {
-        let effect = Effect::under(&request.request_id);
-        self.ask(effect, request).await
+        let effect = Idempotency::for_request_id(&request.request_id);
+        self.invoke(effect, request).await
     }
 
     /// Returns a lease. The payload is included if the lease belongs to the client's token.
@@ -27,8 +30,8 @@ impl Client {
         let request = v1::LookupLeaseRequest {
             lease_id: lease_id.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        answer
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        response
             .lease
             .ok_or_else(|| Error::protocol("the server's response has no lease"))
     }
@@ -39,8 +42,8 @@ impl Client {
         let request = v1::ReadLeasePayloadRequest {
             lease_id: lease_id.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        answer
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        response
             .lease
             .ok_or_else(|| Error::protocol("the server's response has no lease"))
     }
@@ -54,9 +57,9 @@ impl Client {
     ) -> Result<v1::RenewLeaseResponse, Error> {
         let request = v1::RenewLeaseRequest {
             lease_id: lease_id.to_owned(),
-            increment: increment.map(wire).transpose()?,
+            increment: increment.map(try_proto_duration).transpose()?,
         };
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Revokes a lease.
@@ -65,7 +68,7 @@ impl Client {
             lease_id: lease_id.to_owned(),
             no_wait: false,
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
@@ -86,7 +89,7 @@ impl Client {
             no_wait: false,
         };
         // A retry would also revoke leases that were granted in between.
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Returns a page of the leases under a prefix, which may be empty to match all.
@@ -105,7 +108,7 @@ impl Client {
             page_token: page_token.to_owned(),
             ..v1::ListLeasesRequest::default()
         };
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Like [`Client::list_leases`], but lists the leases of all tokens whose payloads the client
@@ -123,7 +126,7 @@ impl Client {
             readable: true,
             ..v1::ListLeasesRequest::default()
         };
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Revokes the leases under a prefix, even if the external system fails to revoke their
@@ -134,7 +137,7 @@ impl Client {
             force: true,
             no_wait: false,
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
@@ -172,27 +175,27 @@ impl Client {
                 by: by.into(),
                 irrevocable: false,
             };
-            let part = self.ask(Effect::Repeatable, request).await?;
-            count = count.saturating_add(part.count);
-            for group in part.groups {
+            let page = self.invoke(Idempotency::Repeatable, request).await?;
+            count = count.saturating_add(page.count);
+            for group in page.groups {
                 let key = group.key.clone();
-                let known = groups.entry(key).or_insert_with(|| v1::LeaseGroup {
+                let total = groups.entry(key).or_insert_with(|| v1::LeaseGroup {
                     count: 0,
                     ..group.clone()
                 });
-                known.count = known.count.saturating_add(group.count);
+                total.count = total.count.saturating_add(group.count);
             }
-            if part.next_page_token.is_empty() {
+            if page.next_page_token.is_empty() {
                 let mut groups: Vec<_> = groups.into_values().collect();
                 groups.sort_by_key(|group| Reverse(group.count));
                 return Ok(v1::CountLeasesResponse {
                     count,
                     groups,
                     next_page_token: String::new(),
-                    warnings: part.warnings,
+                    warnings: page.warnings,
                 });
             }
-            page_token = part.next_page_token;
+            page_token = page.next_page_token;
         }
     }
 }

@@ -171,7 +171,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn durations_are_as_long_as_fields_can_say() {
+    fn durations_are_capped_at_the_protobuf_maximum() {
         let seconds = |duration| super::proto_duration(duration).map(|capped| capped.seconds);
         assert_eq!(seconds(Duration::from_secs(3600)), Some(3600));
         assert_eq!(seconds(Duration::MAX), Some(315_576_000_000));

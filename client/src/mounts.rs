@@ -2,9 +2,9 @@
 
 use tenure_proto::v1;
 
-use crate::{call::Client, error::Error, retry::Effect};
+use crate::{call::Client, error::Error, retry::Idempotency};
 
-fn shown(mount: Option<v1::MountInfo>) -> Result<v1::MountInfo, Error> {
+fn require_mount(mount: Option<v1::MountInfo>) -> Result<v1::MountInfo, Error> {
     mount.ok_or_else(|| Error::protocol("the server's response has no mount"))
 }
 
@@ -12,9 +12,9 @@ impl Client {
     /// Mounts a secrets engine or an auth method. An attempt that may have been applied is retried
     /// only if the request has a `request_id`.
     pub async fn mount(&self, request: v1::MountRequest) -> Result<v1::MountInfo, Error> {
-        let effect = Effect::under(&request.request_id);
-        let answer = self.ask(effect, request).await?;
-        shown(answer.mount)
+        let effect = Idempotency::for_request_id(&request.request_id);
+        let response = self.invoke(effect, request).await?;
+        require_mount(response.mount)
     }
 
     /// Unmounts a secrets engine or an auth method, and deletes all its data.
@@ -22,13 +22,13 @@ impl Client {
         let request = v1::UnmountRequest {
             path: path.to_owned(),
         };
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 
     /// Updates a mount's settings. Omitted fields keep their values.
     pub async fn tune_mount(&self, request: v1::TuneMountRequest) -> Result<v1::MountInfo, Error> {
-        let answer = self.ask(Effect::Once, request).await?;
-        shown(answer.mount)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        require_mount(response.mount)
     }
 
     /// Moves a mount and its data to another path.
@@ -37,15 +37,15 @@ impl Client {
             from: from.to_owned(),
             to: to.to_owned(),
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        shown(answer.mount)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        require_mount(response.mount)
     }
 
     /// Lists all mounts, sorted by path.
     pub async fn list_mounts(&self) -> Result<Vec<v1::MountInfo>, Error> {
         let request = v1::ListMountsRequest::default();
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.mounts)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.mounts)
     }
 
     /// Lists the auth methods, sorted by path.
@@ -53,8 +53,8 @@ impl Client {
         let request = v1::ListMountsRequest {
             listing: v1::MountListing::Auth.into(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.mounts)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.mounts)
     }
 
     /// Returns the help text for a mount or one of its paths.
@@ -62,8 +62,8 @@ impl Client {
         let request = v1::GetPathHelpRequest {
             path: path.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.text)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.text)
     }
 
     /// Returns the mount that serves a path.
@@ -72,7 +72,7 @@ impl Client {
             path: path.to_owned(),
             ..v1::GetMountRequest::default()
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        shown(answer.mount)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        require_mount(response.mount)
     }
 }

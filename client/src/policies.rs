@@ -2,7 +2,7 @@
 
 use tenure_proto::v1::{self, get_capabilities_request::Target};
 
-use crate::retry::Effect;
+use crate::retry::Idempotency;
 use crate::{call::Client, error::Error, secret::Secret};
 
 /// The token whose capabilities to check.
@@ -25,8 +25,8 @@ impl Client {
             policy: policy.to_owned(),
         };
         // Not repeatable: a retry could overwrite another client's write.
-        let answer = self.ask(Effect::Once, request).await?;
-        Ok(answer.warnings)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        Ok(response.warnings)
     }
 
     /// Returns the text of a policy.
@@ -34,8 +34,8 @@ impl Client {
         let request = v1::ReadPolicyRequest {
             name: name.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.policy)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.policy)
     }
 
     /// Lists all policy names, sorted.
@@ -46,7 +46,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.ask(Effect::Repeatable, request).await?;
+            let page = self.invoke(Idempotency::Repeatable, request).await?;
             names.extend(page.names);
             if page.next_page_token.is_empty() {
                 names.sort();
@@ -61,37 +61,37 @@ impl Client {
         let request = v1::DeletePolicyRequest {
             name: name.to_owned(),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
     /// Returns a token's capabilities on each path, in order.
     pub async fn capabilities(
         &self,
-        of: CapabilitiesOf<'_>,
+        subject: CapabilitiesOf<'_>,
         paths: &[&str],
     ) -> Result<Vec<v1::PathCapabilities>, Error> {
-        self.ask_capabilities(of, paths, false).await
+        self.get_capabilities(subject, paths, false).await
     }
 
     /// Like [`Client::capabilities`], but also returns the deciding rules. Requires permission to
     /// read the token's policies.
     pub async fn explain_capabilities(
         &self,
-        of: CapabilitiesOf<'_>,
+        subject: CapabilitiesOf<'_>,
         paths: &[&str],
     ) -> Result<Vec<v1::PathCapabilities>, Error> {
-        self.ask_capabilities(of, paths, true).await
+        self.get_capabilities(subject, paths, true).await
     }
 
-    async fn ask_capabilities(
+    async fn get_capabilities(
         &self,
-        of: CapabilitiesOf<'_>,
+        subject: CapabilitiesOf<'_>,
         paths: &[&str],
         explain: bool,
     ) -> Result<Vec<v1::PathCapabilities>, Error> {
         let request = v1::GetCapabilitiesRequest {
-            target: match of {
+            target: match subject {
                 CapabilitiesOf::Caller => None,
                 CapabilitiesOf::Token(token) => Some(Target::Token(token.expose().to_owned())),
                 CapabilitiesOf::Accessor(accessor) => Some(Target::Accessor(accessor.to_owned())),
@@ -99,7 +99,7 @@ impl Client {
             paths: paths.iter().map(|path| (*path).to_owned()).collect(),
             explain,
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.paths)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.paths)
     }
 }

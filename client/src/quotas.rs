@@ -2,7 +2,7 @@
 
 use tenure_proto::v1;
 
-use crate::retry::Effect;
+use crate::retry::Idempotency;
 use crate::{call::Client, error::Error};
 
 impl Client {
@@ -10,7 +10,7 @@ impl Client {
     pub async fn write_rate_limit(&self, limit: v1::RateLimit) -> Result<(), Error> {
         let request = v1::WriteRateLimitRequest { limit: Some(limit) };
         // Not repeatable: a retry could overwrite another client's write.
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
@@ -19,8 +19,8 @@ impl Client {
         let request = v1::ReadRateLimitRequest {
             name: name.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.limit.unwrap_or_default())
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.limit.unwrap_or_default())
     }
 
     /// Lists all rate limits, sorted by name.
@@ -31,7 +31,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.ask(Effect::Repeatable, request).await?;
+            let page = self.invoke(Idempotency::Repeatable, request).await?;
             limits.extend(page.limits);
             if page.next_page_token.is_empty() {
                 return Ok(limits);
@@ -45,7 +45,7 @@ impl Client {
         let request = v1::DeleteRateLimitRequest {
             name: name.to_owned(),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
@@ -59,14 +59,14 @@ impl Client {
             rate_limit_exempt_paths: exempt_paths.map(|paths| v1::QuotaPaths { paths }),
             enable_rate_limit_response_headers: headers,
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 
     /// Returns the settings shared by all rate limits.
     pub async fn read_quota_config(&self) -> Result<v1::ReadQuotaConfigResponse, Error> {
         let request = v1::ReadQuotaConfigRequest {};
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Creates or replaces a lease count quota. Returns whether existing leases still have to be
@@ -85,8 +85,8 @@ impl Client {
                 ..v1::LeaseCountQuota::default()
             }),
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        Ok(answer.counting)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        Ok(response.counting)
     }
 
     /// Returns a lease count quota, with its current count.
@@ -94,8 +94,8 @@ impl Client {
         let request = v1::ReadLeaseCountRequest {
             name: name.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.quota.unwrap_or_default())
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.quota.unwrap_or_default())
     }
 
     /// Lists all lease count quotas, sorted by name.
@@ -106,7 +106,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.ask(Effect::Repeatable, request).await?;
+            let page = self.invoke(Idempotency::Repeatable, request).await?;
             quotas.extend(page.quotas);
             if page.next_page_token.is_empty() {
                 return Ok(quotas);
@@ -120,7 +120,7 @@ impl Client {
         let request = v1::DeleteLeaseCountRequest {
             name: name.to_owned(),
         };
-        self.ask(Effect::Once, request).await?;
+        self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ use crate::{
     call::{Client, Scope},
     error::{APPLIED, DOMAIN, Error},
     limits::{RELAY_ATTEMPT_MS, RELAY_BYTES_MAX, SNAPSHOT_DEADLINE_MS},
-    retry::Effect,
+    retry::Idempotency,
 };
 
 /// The HTTP response header that states whether a failed call may have been applied: "no" or
@@ -35,7 +35,7 @@ pub const REQUEST_ID_HEADER: &str = "x-tenure-request-id";
 
 const GRPC_TIMEOUT: &str = "grpc-timeout";
 /// Headers that apply to a single connection.
-const OF_CONNECTION: [&str; 8] = [
+const HOP_BY_HOP_HEADERS: [&str; 8] = [
     "connection",
     "content-length",
     "expect",
@@ -98,30 +98,30 @@ impl Client {
         deadline: Duration,
     ) -> Result<Relayed, Error> {
         let effect = match repeatable {
-            true => Effect::Repeatable,
-            false => Effect::Once,
+            true => Idempotency::Repeatable,
+            false => Idempotency::Once,
         };
         // Save the last error response, to return it if no other node succeeds.
-        let refused = Mutex::new(None);
-        let send = |channel: Channel, said: tonic::Request<()>| {
+        let last_error_response = Mutex::new(None);
+        let send = |channel: Channel, call: tonic::Request<()>| {
             let body = Body::new(Full::new(request.body().clone()));
-            let outgoing = outgoing(request, said.into_parts().0, body);
-            let refused = &refused;
+            let outgoing = outgoing(request, call.into_parts().0, body);
+            let last_error_response = &last_error_response;
             async move {
-                drop(take(refused));
-                let answer = read(exchange(channel, outgoing).await?).await?;
-                match refusal_of(&answer) {
-                    None => Ok(tonic::Response::new(answer)),
+                drop(take(last_error_response));
+                let relayed = read_response(exchange(channel, outgoing).await?).await?;
+                match error_status(&relayed) {
+                    None => Ok(tonic::Response::new(relayed)),
                     Some(status) => {
-                        put(refused, answer);
+                        put(last_error_response, relayed);
                         Err(status)
                     }
                 }
             }
         };
         let client = self.for_relay(deadline);
-        let answer = client.call(Scope::Cluster, effect, (), send).await;
-        answer.or_else(|error| take(&refused).ok_or(error))
+        let relayed = client.call(Scope::Cluster, effect, (), send).await;
+        relayed.or_else(|error| take(&last_error_response).ok_or(error))
     }
 
     /// Relays a request whose body or response is streamed, without buffering either. It fails over
@@ -131,43 +131,46 @@ impl Client {
     /// Fails in the same cases as [`Self::relay`].
     pub async fn relay_stream(&self, request: Request<Body>) -> Result<Response<Body>, Error> {
         let (head, body) = request.into_parts();
-        let wish = head.headers.get(GRPC_TIMEOUT).cloned();
+        let client_timeout = head.headers.get(GRPC_TIMEOUT).cloned();
         let head = Request::from_parts(head, ());
-        let lender = Lender::new(body);
-        let refused = Mutex::new(None);
-        let send = |channel: Channel, said: tonic::Request<()>| {
-            let body = lender.lend();
-            let (head, refused, wish) = (&head, &refused, wish.clone());
+        let shared_body = RetryableBody::new(body);
+        let last_error_response = Mutex::new(None);
+        let send = |channel: Channel, call: tonic::Request<()>| {
+            let body = shared_body.for_attempt();
+            let (head, last_error_response, client_timeout) =
+                (&head, &last_error_response, client_timeout.clone());
             async move {
                 let Some(body) = body else {
                     return Err(Status::failed_precondition(
                         "cannot retry the request because part of its body was already sent",
                     ));
                 };
-                drop(take(refused));
-                let mut outgoing = outgoing(head, said.into_parts().0, body);
+                drop(take(last_error_response));
+                let mut outgoing = outgoing(head, call.into_parts().0, body);
                 // A stream is limited by its own client's timeout, not by the attempt's.
                 outgoing.headers_mut().remove(GRPC_TIMEOUT);
-                if let Some(wish) = wish {
-                    outgoing.headers_mut().insert(GRPC_TIMEOUT, wish);
+                if let Some(client_timeout) = client_timeout {
+                    outgoing.headers_mut().insert(GRPC_TIMEOUT, client_timeout);
                 }
                 let response = exchange(channel, outgoing).await?;
-                match refusal_in(response.status(), response.headers()) {
+                match error_status_from_head(response.status(), response.headers()) {
                     None => Ok(tonic::Response::new(response)),
                     Some(status) => {
-                        put(refused, response);
+                        put(last_error_response, response);
                         Err(status)
                     }
                 }
             }
         };
         let client = self.for_relay(Duration::from_millis(SNAPSHOT_DEADLINE_MS));
-        let answer = client.call(Scope::Cluster, Effect::Once, (), send).await;
-        if let Err(error) = &answer {
+        let result = client
+            .call(Scope::Cluster, Idempotency::Once, (), send)
+            .await;
+        if let Err(error) = &result {
             // The next attempt goes to another node.
             self.avoid(error);
         }
-        answer.or_else(|error| take(&refused).ok_or(error))
+        result.or_else(|error| take(&last_error_response).ok_or(error))
     }
 
     fn for_relay(&self, deadline: Duration) -> Self {
@@ -190,7 +193,7 @@ fn put<T>(slot: &Mutex<Option<T>>, value: T) {
 }
 
 /// Builds the outgoing request, adding the client's common metadata.
-fn outgoing<B>(request: &Request<B>, said: MetadataMap, body: Body) -> Request<Body> {
+fn outgoing<B>(request: &Request<B>, metadata: MetadataMap, body: Body) -> Request<Body> {
     let mut outgoing = Request::new(body);
     *outgoing.method_mut() = request.method().clone();
     *outgoing.uri_mut() = request.uri().clone();
@@ -198,7 +201,7 @@ fn outgoing<B>(request: &Request<B>, said: MetadataMap, body: Body) -> Request<B
     let headers = outgoing.headers_mut();
     *headers = request.headers().clone();
     remove_connection_headers(headers);
-    for (name, value) in &said.into_headers() {
+    for (name, value) in &metadata.into_headers() {
         headers.insert(name, value.clone());
     }
     outgoing
@@ -216,7 +219,7 @@ pub fn remove_connection_headers(headers: &mut HeaderMap) {
     for name in named {
         headers.remove(name);
     }
-    for name in OF_CONNECTION {
+    for name in HOP_BY_HOP_HEADERS {
         headers.remove(name);
     }
     if headers
@@ -235,49 +238,50 @@ async fn exchange(mut channel: Channel, request: Request<Body>) -> Result<Respon
 }
 
 /// Buffers a response, up to [`RELAY_BYTES_MAX`].
-async fn read(response: Response<Body>) -> Result<Relayed, Status> {
+async fn read_response(response: Response<Body>) -> Result<Relayed, Status> {
     let (mut head, mut body) = response.into_parts();
     // This also drops the content length, because the caller may change the body.
     remove_connection_headers(&mut head.headers);
-    let mut answer = Relayed {
+    let mut relayed = Relayed {
         status: head.status,
         headers: head.headers,
         body: Bytes::new(),
         trailers: None,
         rest: None,
     };
-    let mut read = BytesMut::new();
+    let mut buffer = BytesMut::new();
     while let Some(frame) = body.frame().await {
         // The response had started, so the request may have been applied.
-        let broken = |_| Status::unavailable("the connection was lost while reading the response");
-        match frame.map_err(broken)?.into_data() {
-            Ok(data) if read.is_empty() && body.is_end_stream() => {
-                answer.body = data;
-                return Ok(answer);
+        let interrupted =
+            |_| Status::unavailable("the connection was lost while reading the response");
+        match frame.map_err(interrupted)?.into_data() {
+            Ok(data) if buffer.is_empty() && body.is_end_stream() => {
+                relayed.body = data;
+                return Ok(relayed);
             }
-            Ok(data) => read.extend_from_slice(&data),
-            Err(frame) => answer.trailers = frame.into_trailers().ok(),
+            Ok(data) => buffer.extend_from_slice(&data),
+            Err(frame) => relayed.trailers = frame.into_trailers().ok(),
         }
-        if read.len() > RELAY_BYTES_MAX {
-            answer.rest = Some(body);
+        if buffer.len() > RELAY_BYTES_MAX {
+            relayed.rest = Some(body);
             break;
         }
     }
-    answer.body = read.freeze();
-    Ok(answer)
+    relayed.body = buffer.freeze();
+    Ok(relayed)
 }
 
-fn refusal_of(answer: &Relayed) -> Option<Status> {
-    let trailers = answer.trailers.as_ref();
+fn error_status(relayed: &Relayed) -> Option<Status> {
+    let trailers = relayed.trailers.as_ref();
     match trailers.and_then(Status::from_header_map) {
         Some(status) => Some(status).filter(|status| status.code() != Code::Ok),
-        None => refusal_in(answer.status, &answer.headers),
+        None => error_status_from_head(relayed.status, &relayed.headers),
     }
 }
 
 /// Returns the error in a response's head. An HTTP error counts only if it states whether the call
 /// was applied. For example, a 503 from a sealed node is a valid response to a health check.
-fn refusal_in(status: StatusCode, headers: &HeaderMap) -> Option<Status> {
+fn error_status_from_head(status: StatusCode, headers: &HeaderMap) -> Option<Status> {
     if let Some(status) = Status::from_header_map(headers) {
         return Some(status).filter(|status| status.code() != Code::Ok);
     }
@@ -287,19 +291,19 @@ fn refusal_in(status: StatusCode, headers: &HeaderMap) -> Option<Status> {
         StatusCode::GATEWAY_TIMEOUT => Code::DeadlineExceeded,
         _ => return None,
     };
-    let facts = HashMap::from([(APPLIED.to_owned(), applied.to_owned())]);
-    let details = ErrorDetails::with_error_info("HTTP", DOMAIN, facts);
+    let metadata = HashMap::from([(APPLIED.to_owned(), applied.to_owned())]);
+    let details = ErrorDetails::with_error_info("HTTP", DOMAIN, metadata);
     Some(Status::with_error_details(code, status.as_str(), details))
 }
 
 /// A request body that is offered to successive attempts until one starts reading it.
 #[derive(Clone)]
-struct Lender {
+struct RetryableBody {
     body: Arc<Mutex<Option<Body>>>,
     is_empty: bool,
 }
 
-impl Lender {
+impl RetryableBody {
     fn new(body: Body) -> Self {
         Self {
             is_empty: body.is_end_stream(),
@@ -308,30 +312,30 @@ impl Lender {
     }
 
     /// Returns the body for an attempt, or `None` if an earlier attempt has read from it.
-    fn lend(&self) -> Option<Body> {
+    fn for_attempt(&self) -> Option<Body> {
         if self.is_empty {
             return Some(Body::empty());
         }
-        let is_there = self
+        let is_unread = self
             .body
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .is_some();
-        is_there.then(|| {
-            Body::new(Lent {
-                lender: self.clone(),
+        is_unread.then(|| {
+            Body::new(AttemptBody {
+                shared_body: self.clone(),
                 body: None,
             })
         })
     }
 }
 
-struct Lent {
-    lender: Lender,
+struct AttemptBody {
+    shared_body: RetryableBody,
     body: Option<Body>,
 }
 
-impl http_body::Body for Lent {
+impl http_body::Body for AttemptBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -340,7 +344,7 @@ impl http_body::Body for Lent {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.body.is_none() {
-            self.body = take(&self.lender.body);
+            self.body = take(&self.shared_body.body);
         }
         match &mut self.body {
             Some(body) => Pin::new(body).poll_frame(cx),
@@ -375,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_of_a_connection_stay_there() {
+    fn hop_by_hop_headers_are_removed() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("connection", "close, X-Mine"),
@@ -391,18 +395,21 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_over_http_counts_where_it_says_what_was_done() {
-        let refused = |status: u16, applied: Option<&str>| {
+    fn http_error_is_retryable_only_with_the_applied_header() {
+        let applied_state = |status: u16, applied: Option<&str>| {
             let mut headers = HeaderMap::new();
             if let Some(applied) = applied {
                 headers.insert(APPLIED_HEADER, applied.parse().unwrap());
             }
-            refusal_in(StatusCode::from_u16(status).unwrap(), &headers)
+            error_status_from_head(StatusCode::from_u16(status).unwrap(), &headers)
                 .map(|status| Error::from_status(&status, "a").applied())
         };
-        assert_eq!(refused(503, None), None);
-        assert_eq!(refused(403, Some("no")), None);
-        assert_eq!(refused(503, Some("no")), Some(crate::Applied::No));
-        assert_eq!(refused(503, Some("maybe")), Some(crate::Applied::Maybe));
+        assert_eq!(applied_state(503, None), None);
+        assert_eq!(applied_state(403, Some("no")), None);
+        assert_eq!(applied_state(503, Some("no")), Some(crate::Applied::No));
+        assert_eq!(
+            applied_state(503, Some("maybe")),
+            Some(crate::Applied::Maybe)
+        );
     }
 }

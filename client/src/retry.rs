@@ -15,16 +15,16 @@ use crate::{
 
 /// Whether a call is safe to send twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum Idempotency {
     /// Safe: the call is read-only or has a request ID.
     Repeatable,
     /// Not safe: a second call may have another effect.
     Once,
 }
 
-impl Effect {
+impl Idempotency {
     /// Returns the idempotency of a write with this request ID, which may be empty.
-    pub(crate) fn under(request_id: &str) -> Self {
+    pub(crate) fn for_request_id(request_id: &str) -> Self {
         match request_id {
             "" => Self::Once,
             _ => Self::Repeatable,
@@ -33,11 +33,11 @@ impl Effect {
 }
 
 /// Returns whether a call may be retried after this error.
-pub(crate) fn may_repeat(effect: Effect, error: &Error) -> bool {
-    let safe = effect == Effect::Repeatable || error.applied() == Applied::No;
+pub(crate) fn may_retry(effect: Idempotency, error: &Error) -> bool {
+    let safe = effect == Idempotency::Repeatable || error.applied() == Applied::No;
     match error.kind() {
         ErrorKind::Connect => true,
-        ErrorKind::Transport | ErrorKind::Deadline => effect == Effect::Repeatable,
+        ErrorKind::Transport | ErrorKind::Deadline => effect == Idempotency::Repeatable,
         // Retrying does not help against a quota.
         ErrorKind::Server if matches!(error.reason(), Some("QUOTA_EXCEEDED" | "RATE_LIMITED")) => {
             false
@@ -46,7 +46,7 @@ pub(crate) fn may_repeat(effect: Effect, error: &Error) -> bool {
             // `Aborted` means that the call conflicted with concurrent writes.
             Code::Unavailable | Code::ResourceExhausted | Code::Aborted => safe,
             // The node ran out of time for this attempt.
-            Code::DeadlineExceeded => effect == Effect::Repeatable,
+            Code::DeadlineExceeded => effect == Idempotency::Repeatable,
             _ => false,
         },
         ErrorKind::Config | ErrorKind::Protocol | ErrorKind::Wrapped => false,
@@ -59,17 +59,17 @@ pub(crate) fn backoff(round: u32) -> Duration {
     let full = BACKOFF_FIRST_MS
         .saturating_mul(1 << round.min(16))
         .min(BACKOFF_MAX_MS);
-    Duration::from_millis(full / 2 + chance() % (full / 2 + 1))
+    Duration::from_millis(full / 2 + random_u64() % (full / 2 + 1))
 }
 
 /// Returns a random number from a fresh `RandomState`, which is good enough for jitter.
-pub(crate) fn chance() -> u64 {
+pub(crate) fn random_u64() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 
 /// Returns a new unique request ID.
 pub(crate) fn request_id() -> String {
-    format!("{:016x}{:016x}", chance(), chance())
+    format!("{:016x}{:016x}", random_u64(), random_u64())
 }
 
 #[cfg(test)]
@@ -82,41 +82,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_call_has_an_id_of_its_own() {
+    fn request_ids_are_unique() {
         let (one, other) = (request_id(), request_id());
         assert!(one.len() == 32 && one != other, "{one} {other}");
     }
 
     #[test]
-    fn only_repeatable_calls_are_sent_again_when_the_effect_is_unknown() {
+    fn only_repeatable_calls_are_retried_when_the_outcome_is_unknown() {
         let maybe = Error::from_status(&Status::unavailable("gone"), "a");
-        assert!(may_repeat(Effect::Repeatable, &maybe));
-        assert!(!may_repeat(Effect::Once, &maybe));
-        let refused = Error::from_status(&Status::permission_denied("no"), "a");
-        assert!(!may_repeat(Effect::Repeatable, &refused));
-        let late = Error::deadline(Duration::from_secs(1), "a");
-        assert!(may_repeat(Effect::Repeatable, &late));
-        assert!(!may_repeat(Effect::Once, &late));
+        assert!(may_retry(Idempotency::Repeatable, &maybe));
+        assert!(!may_retry(Idempotency::Once, &maybe));
+        let denied = Error::from_status(&Status::permission_denied("no"), "a");
+        assert!(!may_retry(Idempotency::Repeatable, &denied));
+        let timed_out = Error::deadline(Duration::from_secs(1), "a");
+        assert!(may_retry(Idempotency::Repeatable, &timed_out));
+        assert!(!may_retry(Idempotency::Once, &timed_out));
     }
 
     #[test]
-    fn what_a_quota_refuses_is_not_asked_again() {
-        let refused = |reason: &str| {
+    fn quota_errors_are_not_retried() {
+        let error_with = |reason: &str| {
             let details = ErrorDetails::with_error_info(reason, "tenure", HashMap::new());
             let status = Status::with_error_details(Code::ResourceExhausted, "full", details);
             Error::from_status(&status, "a")
         };
         for reason in ["QUOTA_EXCEEDED", "RATE_LIMITED"] {
             assert!(
-                !may_repeat(Effect::Repeatable, &refused(reason)),
+                !may_retry(Idempotency::Repeatable, &error_with(reason)),
                 "{reason}"
             );
         }
-        assert!(may_repeat(Effect::Repeatable, &refused("OVERLOADED")));
+        assert!(may_retry(
+            Idempotency::Repeatable,
+            &error_with("OVERLOADED")
+        ));
     }
 
     #[test]
-    fn waits_grow_and_stay_bounded() {
+    fn backoff_grows_and_is_bounded() {
         for round in 0..80 {
             let wait = backoff(round).as_millis() as u64;
             let full = (BACKOFF_FIRST_MS << round.min(16)).min(BACKOFF_MAX_MS);

@@ -6,7 +6,7 @@ use std::fmt;
 use tenure_proto::v1;
 use zeroize::Zeroizing;
 
-use crate::retry::Effect;
+use crate::retry::Idempotency;
 use crate::{call::Client, error::Error, secret::Secret};
 
 /// The keys of a new cluster, which the server returns only once.
@@ -29,7 +29,7 @@ impl fmt::Debug for InitKeys {
     }
 }
 
-fn known(status: Option<v1::SealStatus>) -> Result<v1::SealStatus, Error> {
+fn require_status(status: Option<v1::SealStatus>) -> Result<v1::SealStatus, Error> {
     status.ok_or_else(|| Error::protocol("the server's response has no seal status"))
 }
 
@@ -47,11 +47,11 @@ impl Client {
 
     /// Like [`Client::init`], with all options, such as recovery shares for auto-unseal.
     pub async fn init_with(&self, request: v1::InitRequest) -> Result<InitKeys, Error> {
-        let answer = self.ask_first(Effect::Once, request).await?;
+        let response = self.invoke_first_node(Idempotency::Once, request).await?;
         Ok(InitKeys {
-            shares: answer.shares.into_iter().map(Zeroizing::new).collect(),
-            root_token: Secret::new(answer.root_token),
-            recovery_shares: answer
+            shares: response.shares.into_iter().map(Zeroizing::new).collect(),
+            root_token: Secret::new(response.root_token),
+            recovery_shares: response
                 .recovery_shares
                 .into_iter()
                 .map(Zeroizing::new)
@@ -62,8 +62,10 @@ impl Client {
     /// Returns the node's seal status.
     pub async fn seal_status(&self) -> Result<v1::SealStatus, Error> {
         let request = v1::GetSealStatusRequest {};
-        let answer = self.ask_first(Effect::Repeatable, request).await?;
-        known(answer.status)
+        let response = self
+            .invoke_first_node(Idempotency::Repeatable, request)
+            .await?;
+        require_status(response.status)
     }
 
     /// Submits one unseal key share.
@@ -87,14 +89,14 @@ impl Client {
     async fn send_unseal(&self, request: v1::UnsealRequest) -> Result<v1::SealStatus, Error> {
         // Not repeatable: the last share of a wrong set resets the progress, and resending it would
         // start a new attempt.
-        let answer = self.ask_first(Effect::Once, request).await?;
-        known(answer.status)
+        let response = self.invoke_first_node(Idempotency::Once, request).await?;
+        require_status(response.status)
     }
 
     /// Seals the node.
     pub async fn seal(&self) -> Result<(), Error> {
         let request = v1::SealRequest {};
-        self.ask_first(Effect::Once, request).await?;
+        self.invoke_first_node(Idempotency::Once, request).await?;
         Ok(())
     }
 }

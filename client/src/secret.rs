@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debug_does_not_show_it() {
+    fn debug_redacts_the_secret() {
         let secret = Secret::new("hvs.canary");
         assert!(!format!("{secret:?} {secret:#?}").contains("canary"));
         assert_eq!(secret.expose(), "hvs.canary");

@@ -5,7 +5,7 @@ use tenure_proto::v1;
 use crate::{
     call::Client,
     error::Error,
-    retry::{Effect, request_id},
+    retry::{Idempotency, request_id},
 };
 
 impl Client {
@@ -19,20 +19,20 @@ impl Client {
             data: data.to_vec(),
             request_id: request_id(),
         };
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Writes a path. An attempt that may have been applied is retried only if the request has a
     /// `request_id`.
     pub async fn write(&self, request: v1::WriteRequest) -> Result<v1::WriteResponse, Error> {
-        let effect = Effect::under(&request.request_id);
-        self.ask(effect, request).await
+        let effect = Idempotency::for_request_id(&request.request_id);
+        self.invoke(effect, request).await
     }
 
     /// Applies a JSON merge patch to a path. It is retried like [`Client::write`].
     pub async fn patch(&self, request: v1::PatchRequest) -> Result<v1::PatchResponse, Error> {
-        let effect = Effect::under(&request.request_id);
-        self.ask(effect, request).await
+        let effect = Idempotency::for_request_id(&request.request_id);
+        self.invoke(effect, request).await
     }
 
     /// Returns a page of the names under a path, unsorted.
@@ -50,7 +50,7 @@ impl Client {
             page_size,
             page_token: page_token.to_owned(),
         };
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Returns a page of the secrets below a path, recursively. Pagination works as in
@@ -66,7 +66,7 @@ impl Client {
             page_size,
             page_token: page_token.to_owned(),
         };
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Deletes a path. An attempt that may have been applied is not retried, because that could
@@ -75,6 +75,6 @@ impl Client {
         let request = v1::DeleteRequest {
             path: path.to_owned(),
         };
-        self.ask(Effect::Once, request).await
+        self.invoke(Idempotency::Once, request).await
     }
 }

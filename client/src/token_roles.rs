@@ -2,21 +2,21 @@
 
 use tenure_proto::v1;
 
-use crate::{call::Client, error::Error, retry::Effect};
+use crate::{call::Client, error::Error, retry::Idempotency};
 
 impl Client {
     /// Creates or updates a token role. Omitted fields keep their values.
     pub async fn write_token_role(&self, request: v1::WriteTokenRoleRequest) -> Result<(), Error> {
         // Not repeatable: a retry could overwrite another client's write.
-        self.ask(Effect::Once, request).await.map(drop)
+        self.invoke(Idempotency::Once, request).await.map(drop)
     }
 
     /// Returns a token role.
     pub async fn read_token_role(&self, name: &str) -> Result<v1::TokenRole, Error> {
         let name = name.to_owned();
         let request = v1::ReadTokenRoleRequest { name };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        let role = answer.role;
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        let role = response.role;
         role.ok_or_else(|| Error::protocol("the server's response has no role"))
     }
 
@@ -24,7 +24,7 @@ impl Client {
     pub async fn delete_token_role(&self, name: &str) -> Result<(), Error> {
         let name = name.to_owned();
         let request = v1::DeleteTokenRoleRequest { name };
-        self.ask(Effect::Once, request).await.map(drop)
+        self.invoke(Idempotency::Once, request).await.map(drop)
     }
 
     /// Lists all token role names, sorted.
@@ -35,7 +35,7 @@ impl Client {
                 page_size: 0,
                 page_token,
             };
-            let page = self.ask(Effect::Repeatable, request).await?;
+            let page = self.invoke(Idempotency::Repeatable, request).await?;
             names.extend(page.names);
             if page.next_page_token.is_empty() {
                 names.sort();
@@ -51,33 +51,36 @@ impl Client {
         &self,
         request: v1::ListAccessorsRequest,
     ) -> Result<v1::ListAccessorsResponse, Error> {
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Sets the default and max TTL for tokens that are created or renewed from now on. Omitted
     /// fields keep their values.
     pub async fn tune_tokens(&self, request: v1::TuneTokensRequest) -> Result<(), Error> {
-        self.ask(Effect::Once, request).await.map(drop)
+        self.invoke(Idempotency::Once, request).await.map(drop)
     }
 
     /// Returns the default and max TTL of tokens.
     pub async fn token_tuning(&self) -> Result<v1::GetTokenTuningResponse, Error> {
         let request = v1::GetTokenTuningRequest {};
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Returns descriptions of pending token cleanup. Cleanup is automatic, so this changes
     /// nothing.
     pub async fn tidy_tokens(&self) -> Result<Vec<String>, Error> {
         let request = v1::TidyTokensRequest {};
-        Ok(self.ask(Effect::Repeatable, request).await?.warnings)
+        Ok(self
+            .invoke(Idempotency::Repeatable, request)
+            .await?
+            .warnings)
     }
 
     /// Returns descriptions of pending lease cleanup. Cleanup is automatic, so this changes
     /// nothing.
     pub async fn tidy_leases(&self) -> Result<Vec<String>, Error> {
         let request = v1::TidyLeasesRequest {};
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        Ok(answer.warnings)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.warnings)
     }
 }

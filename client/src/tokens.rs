@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use tenure_proto::v1;
 
-use crate::{call::Client, error::Error, retry::Effect, secret::Secret};
+use crate::{call::Client, error::Error, retry::Idempotency, secret::Secret};
 
 /// Converts a duration to protobuf, and fails if it is out of range.
-pub(crate) fn wire(duration: Duration) -> Result<prost_types::Duration, Error> {
+pub(crate) fn try_proto_duration(duration: Duration) -> Result<prost_types::Duration, Error> {
     prost_types::Duration::try_from(duration)
         .map_err(|_| Error::config("the duration is too long for a protobuf Duration"))
 }
 
-fn granted(auth: Option<v1::Auth>) -> Result<v1::Auth, Error> {
+fn require_auth(auth: Option<v1::Auth>) -> Result<v1::Auth, Error> {
     auth.ok_or_else(|| Error::protocol("the server's response has no token"))
 }
 
-fn found(token: Option<v1::TokenInfo>) -> Result<v1::TokenInfo, Error> {
+fn require_token(token: Option<v1::TokenInfo>) -> Result<v1::TokenInfo, Error> {
     token.ok_or_else(|| Error::protocol("the server's response has no token"))
 }
 
@@ -24,9 +24,9 @@ impl Client {
     /// Creates a token. An attempt that may have been applied is retried only if the request has a
     /// `request_id`.
     pub async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::Auth, Error> {
-        let effect = Effect::under(&request.request_id);
-        let answer = self.ask(effect, request).await?;
-        granted(answer.auth)
+        let effect = Idempotency::for_request_id(&request.request_id);
+        let response = self.invoke(effect, request).await?;
+        require_auth(response.auth)
     }
 
     /// Returns a token's details.
@@ -34,15 +34,15 @@ impl Client {
         let request = v1::LookupTokenRequest {
             token: token.expose().to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        found(answer.token)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        require_token(response.token)
     }
 
     /// Returns the details of the client's own token.
     pub async fn lookup_self(&self) -> Result<v1::TokenInfo, Error> {
         let request = v1::LookupSelfRequest {};
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        found(answer.token)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        require_token(response.token)
     }
 
     /// Returns a token's details by accessor, without the token itself.
@@ -50,8 +50,8 @@ impl Client {
         let request = v1::LookupAccessorRequest {
             accessor: accessor.to_owned(),
         };
-        let answer = self.ask(Effect::Repeatable, request).await?;
-        found(answer.token)
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        require_token(response.token)
     }
 
     /// Renews a token for `increment` from now, or for its creation TTL if that is `None`. The
@@ -63,19 +63,19 @@ impl Client {
     ) -> Result<v1::Auth, Error> {
         let request = v1::RenewTokenRequest {
             token: token.expose().to_owned(),
-            increment: increment.map(wire).transpose()?,
+            increment: increment.map(try_proto_duration).transpose()?,
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        granted(answer.auth)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        require_auth(response.auth)
     }
 
     /// Renews the client's own token.
     pub async fn renew_self(&self, increment: Option<Duration>) -> Result<v1::Auth, Error> {
         let request = v1::RenewSelfRequest {
-            increment: increment.map(wire).transpose()?,
+            increment: increment.map(try_proto_duration).transpose()?,
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        granted(answer.auth)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        require_auth(response.auth)
     }
 
     /// Renews a token by accessor. The response does not include the token itself.
@@ -86,10 +86,10 @@ impl Client {
     ) -> Result<v1::Auth, Error> {
         let request = v1::RenewAccessorRequest {
             accessor: accessor.to_owned(),
-            increment: increment.map(wire).transpose()?,
+            increment: increment.map(try_proto_duration).transpose()?,
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        granted(answer.auth)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        require_auth(response.auth)
     }
 
     /// Revokes a token and its descendants. Succeeds even if the token does not exist. Returns the
@@ -98,8 +98,8 @@ impl Client {
         let request = v1::RevokeTokenRequest {
             token: token.expose().to_owned(),
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        Ok(answer.warnings)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        Ok(response.warnings)
     }
 
     /// Revokes the client's own token and its descendants. Returns warnings like
@@ -107,8 +107,8 @@ impl Client {
     pub async fn revoke_self(&self) -> Result<Vec<String>, Error> {
         let request = v1::RevokeSelfRequest {};
         // A retry would be rejected, because its token has been revoked.
-        let answer = self.ask(Effect::Once, request).await?;
-        Ok(answer.warnings)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        Ok(response.warnings)
     }
 
     /// Revokes a token and orphans its children, which stay valid. Returns warnings like
@@ -117,8 +117,8 @@ impl Client {
         let request = v1::RevokeOrphanRequest {
             token: token.expose().to_owned(),
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        Ok(answer.warnings)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        Ok(response.warnings)
     }
 
     /// Revokes a token by accessor, and its descendants. Returns the server's warnings, such as
@@ -127,8 +127,8 @@ impl Client {
         let request = v1::RevokeAccessorRequest {
             accessor: accessor.to_owned(),
         };
-        let answer = self.ask(Effect::Once, request).await?;
-        Ok(answer.warnings)
+        let response = self.invoke(Idempotency::Once, request).await?;
+        Ok(response.warnings)
     }
 
     /// Returns a page of the cluster's tokens.
@@ -145,6 +145,6 @@ impl Client {
             page_token: page_token.to_owned(),
             ..v1::ListAccessorsRequest::default()
         };
-        self.ask(Effect::Repeatable, request).await
+        self.invoke(Idempotency::Repeatable, request).await
     }
 }

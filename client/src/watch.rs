@@ -12,7 +12,7 @@ use crate::{
     error::Error,
     leases::service,
     limits::WATCH_SILENT_MS,
-    retry::{Effect, backoff, may_repeat},
+    retry::{Idempotency, backoff, may_retry},
 };
 
 /// A stream of lease events. See [`Client::watch`].
@@ -22,10 +22,10 @@ pub struct Watch {
     /// The revision up to which all events have been delivered. `None` before the first message, if
     /// the request has no start revision.
     revision: Option<u64>,
-    open: Option<Open>,
+    open: Option<OpenStream>,
 }
 
-struct Open {
+struct OpenStream {
     messages: Streaming<v1::WatchResponse>,
     address: Arc<str>,
 }
@@ -65,7 +65,7 @@ impl Watch {
                 Err(error) => error,
             };
             self.open = None;
-            if !may_repeat(Effect::Repeatable, &error) {
+            if !may_retry(Idempotency::Repeatable, &error) {
                 return Err(error);
             }
             self.client.avoid(&error);
@@ -89,41 +89,41 @@ impl Watch {
     }
 
     async fn step(&mut self) -> Result<v1::WatchResponse, Error> {
-        let silent = Duration::from_millis(WATCH_SILENT_MS);
+        let silence_limit = Duration::from_millis(WATCH_SILENT_MS);
         if self.open.is_none() {
             self.open = Some(self.reopen().await?);
         }
         let Some(open) = &mut self.open else {
             return Err(Error::protocol("the watch has no open stream"));
         };
-        match timeout(silent, open.messages.message()).await {
+        match timeout(silence_limit, open.messages.message()).await {
             Ok(Ok(Some(message))) => Ok(message),
             // The server always closes with a status, so a clean close means that the node is gone.
             Ok(Ok(None)) => {
-                let ended = Status::new(Code::Unavailable, "the server closed the stream");
-                Err(Error::from_status(&ended, &open.address))
+                let closed = Status::new(Code::Unavailable, "the server closed the stream");
+                Err(Error::from_status(&closed, &open.address))
             }
             Ok(Err(status)) => Err(Error::from_status(&status, &open.address)),
-            Err(_) => Err(Error::deadline(silent, &open.address)),
+            Err(_) => Err(Error::deadline(silence_limit, &open.address)),
         }
     }
 
-    async fn reopen(&self) -> Result<Open, Error> {
+    async fn reopen(&self) -> Result<OpenStream, Error> {
         let request = v1::WatchRequest {
             start_revision: match self.revision {
-                Some(shown) => Some(shown.saturating_add(1)),
+                Some(delivered) => Some(delivered.saturating_add(1)),
                 None => self.request.start_revision,
             },
             ..self.request.clone()
         };
         let (messages, address) = self
             .client
-            .open(|channel, sign| {
-                let request = sign.request(request.clone());
+            .open(|channel, stream_metadata| {
+                let request = stream_metadata.request(request.clone());
                 async move { service(channel).watch(request?).await }
             })
             .await?;
-        Ok(Open {
+        Ok(OpenStream {
             messages,
             address: address.into(),
         })

@@ -11,7 +11,7 @@ use prost::Message;
 use tenure_proto::v1;
 use tonic::metadata::MetadataMap;
 
-use crate::{call::Client, error::Error, retry::Effect, secret::Secret};
+use crate::{call::Client, error::Error, retry::Idempotency, secret::Secret};
 
 /// The request metadata that enables wrapping, with the TTL in seconds.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
@@ -36,13 +36,13 @@ impl fmt::Debug for Wrapping {
 
 impl Wrapping {
     /// Adds the metadata that requests wrapping.
-    pub(crate) fn ask(&self, metadata: &mut MetadataMap) {
+    pub(crate) fn add_metadata(&self, metadata: &mut MetadataMap) {
         // A TTL of zero would disable wrapping, so round up to one second.
         metadata.insert(WRAP_TTL, self.ttl.as_secs().max(1).into());
     }
 
     /// Stores the `WrapInfo` from a response's metadata, and returns whether there was one.
-    pub(crate) fn note(&self, metadata: &MetadataMap) -> Result<bool, Error> {
+    pub(crate) fn record_wrap_info(&self, metadata: &MetadataMap) -> Result<bool, Error> {
         let Some(info) = metadata.get_bin(WRAP_INFO) else {
             return Ok(false);
         };
@@ -69,10 +69,10 @@ impl Client {
         call: impl AsyncFnOnce(Client) -> Result<A, Error>,
     ) -> Result<v1::WrapInfo, Error> {
         let client = self.with_wrapping(ttl);
-        let done = call(client.clone()).await;
+        let result = call(client.clone()).await;
         match client.take_wrap_info() {
             Some(info) => Ok(info),
-            None => Err(done
+            None => Err(result
                 .err()
                 .unwrap_or_else(|| Error::protocol("the server returned no response to wrap"))),
         }
@@ -107,16 +107,18 @@ impl Client {
     /// Wraps a JSON object behind a token that is valid for `ttl`.
     pub async fn wrap_data(&self, ttl: Duration, data: Vec<u8>) -> Result<v1::WrapInfo, Error> {
         let request = v1::WrapRequest { data };
-        self.wrap(ttl, async |client| client.ask(Effect::Once, request).await)
-            .await
+        self.wrap(ttl, async |client| {
+            client.invoke(Idempotency::Once, request).await
+        })
+        .await
     }
 
     /// Returns a wrapping token's details without consuming it.
     pub async fn lookup_wrapped(&self, token: Secret) -> Result<v1::LookupWrappingResponse, Error> {
         // Authenticating with the wrapping token itself needs no permission.
         let client = self.without_wrapping().with_token(token)?;
-        let own = v1::LookupWrappingRequest::default();
-        client.ask(Effect::Repeatable, own).await
+        let request = v1::LookupWrappingRequest::default();
+        client.invoke(Idempotency::Repeatable, request).await
     }
 
     /// Unwraps a response, which revokes the wrapping token. An attempt that may have succeeded is

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use fake::{Fake, PROOF, ROOT, Step, refusal};
+use fake::{CREDENTIALS, Fake, ROOT, Step, error_status};
 use tenure_client::{Applied, Client, Code, ErrorKind, Health, Peer, Secret, proto};
 use tokio::io::AsyncReadExt;
 use tonic::Status;
@@ -20,7 +20,7 @@ fn client<I: IntoIterator<Item = String>>(addresses: I) -> Client {
 }
 
 /// Returns an address with no listener.
-fn dead() -> String {
+fn dead_address() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())
 }
@@ -33,9 +33,9 @@ fn request() -> proto::CreateTokenRequest {
 }
 
 #[tokio::test]
-async fn a_refused_connection_moves_reads_and_writes_to_the_next_address() {
+async fn refused_connection_fails_over_reads_and_writes() {
     let server = Fake::new().serve().await;
-    let client = client([dead(), server.url()]);
+    let client = client([dead_address(), server.url()]);
     let auth = client.create_token(request()).await.unwrap();
     let info = client
         .lookup_token(&Secret::new(auth.client_token))
@@ -46,27 +46,29 @@ async fn a_refused_connection_moves_reads_and_writes_to_the_next_address() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_unavailable_is_left_for_one_that_serves() {
+async fn unavailable_node_fails_over() {
     let sealed = Fake::new().serve().await;
-    let open = Fake::new().serve().await;
-    sealed
-        .fake
-        .push(Step::Fail(refusal(Code::Unavailable, "SEALED", Some("no"))));
-    let client = client([sealed.url(), open.url()]);
+    let unsealed = Fake::new().serve().await;
+    sealed.fake.push(Step::Fail(error_status(
+        Code::Unavailable,
+        "SEALED",
+        Some("no"),
+    )));
+    let client = client([sealed.url(), unsealed.url()]);
     client.create_token(request()).await.unwrap();
     client.lookup_self().await.unwrap();
     assert_eq!(sealed.fake.calls(), ["create_token"]);
     // Later calls start at the node that responded.
-    assert_eq!(open.fake.calls(), ["create_token", "lookup_self"]);
+    assert_eq!(unsealed.fake.calls(), ["create_token", "lookup_self"]);
 }
 
 #[tokio::test]
-async fn a_read_is_sent_again() {
+async fn read_is_retried() {
     let server = Fake::new().serve().await;
     server
         .fake
         .push(Step::Fail(Status::unavailable("no leader")));
-    server.fake.push(Step::Fail(refusal(
+    server.fake.push(Step::Fail(error_status(
         Code::Unavailable,
         "LEADER_CHANGED",
         Some("maybe"),
@@ -76,30 +78,30 @@ async fn a_read_is_sent_again() {
 }
 
 #[tokio::test]
-async fn a_login_shows_no_token_and_puts_the_new_one_into_use() {
+async fn login_sends_no_token_and_returns_a_client_with_the_new_one() {
     let server = Fake::new().serve().await;
     let client = client([server.url()]);
     let path = "userpass/login/ann";
-    let login = client.login(path, PROOF.as_bytes()).await.unwrap();
+    let login = client.login(path, CREDENTIALS.as_bytes()).await.unwrap();
     let (sent, has_token) = server.fake.state().last_login.clone().unwrap();
     assert_eq!((sent.path.as_str(), has_token), (path, false));
     assert_eq!(login.auth.warnings, ["be careful"]);
     let own = login.client.lookup_self().await.unwrap();
     assert_eq!(own.accessor, login.auth.accessor);
     assert!(!format!("{login:?}").contains("canary"));
-    let refused = client.login(path, b"{}").await.unwrap_err();
-    assert_eq!(refused.code(), Code::InvalidArgument);
+    let error = client.login(path, b"{}").await.unwrap_err();
+    assert_eq!(error.code(), Code::InvalidArgument);
     // A login is not retried, because credentials may be single-use.
-    let lost = refusal(Code::Unavailable, "ACTIVE_NODE_LOST", Some("maybe"));
+    let lost = error_status(Code::Unavailable, "ACTIVE_NODE_LOST", Some("maybe"));
     server.fake.push(Step::Fail(lost));
-    assert!(client.login(path, PROOF.as_bytes()).await.is_err());
+    assert!(client.login(path, CREDENTIALS.as_bytes()).await.is_err());
     assert_eq!(server.fake.calls().len(), 4);
 }
 
 #[tokio::test]
-async fn a_write_that_may_have_been_carried_out_is_not_sent_again() {
+async fn possibly_applied_write_is_not_retried() {
     for status in [
-        refusal(Code::Unavailable, "LEADER_CHANGED", Some("maybe")),
+        error_status(Code::Unavailable, "LEADER_CHANGED", Some("maybe")),
         Status::unavailable("a proxy says so"),
     ] {
         let server = Fake::new().serve().await;
@@ -118,7 +120,7 @@ async fn a_write_that_may_have_been_carried_out_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_write_that_was_not_carried_out_is_sent_again() {
+async fn unapplied_write_is_retried() {
     let server = Fake::new().serve().await;
     for (code, reason) in [
         (Code::Unavailable, "NO_ACTIVE_NODE"),
@@ -126,7 +128,7 @@ async fn a_write_that_was_not_carried_out_is_sent_again() {
     ] {
         server
             .fake
-            .push(Step::Fail(refusal(code, reason, Some("no"))));
+            .push(Step::Fail(error_status(code, reason, Some("no"))));
     }
     client([server.url()])
         .create_token(request())
@@ -136,7 +138,7 @@ async fn a_write_that_was_not_carried_out_is_sent_again() {
 }
 
 #[tokio::test]
-async fn a_write_with_a_request_id_is_sent_again_even_when_its_effect_is_unknown() {
+async fn possibly_applied_write_with_a_request_id_is_retried() {
     let server = Fake::new().serve().await;
     server
         .fake
@@ -159,7 +161,7 @@ async fn a_write_with_a_request_id_is_sent_again_even_when_its_effect_is_unknown
 }
 
 /// Starts a server that closes each connection once a call arrives, and returns its URL.
-async fn breaking() -> String {
+async fn disconnecting_server() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -174,9 +176,9 @@ async fn breaking() -> String {
 }
 
 #[tokio::test]
-async fn a_connection_that_breaks_leaves_a_write_in_doubt_and_a_read_is_sent_again() {
+async fn broken_connection_retries_reads_but_not_writes() {
     let other = Fake::new().serve().await;
-    let client = client([breaking().await, other.url()]);
+    let client = client([disconnecting_server().await, other.url()]);
     let error = client.create_token(request()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Transport, "{error}");
     assert_eq!(error.applied(), Applied::Maybe);
@@ -187,9 +189,9 @@ async fn a_connection_that_breaks_leaves_a_write_in_doubt_and_a_read_is_sent_aga
 }
 
 #[tokio::test]
-async fn a_refusal_is_final() {
+async fn permission_error_is_not_retried() {
     let server = Fake::new().serve().await;
-    server.fake.push(Step::Fail(refusal(
+    server.fake.push(Step::Fail(error_status(
         Code::PermissionDenied,
         "DENIED",
         Some("no"),
@@ -202,7 +204,7 @@ async fn a_refusal_is_final() {
 }
 
 #[tokio::test]
-async fn the_deadline_holds_for_reads_writes_and_dead_addresses() {
+async fn deadline_applies_to_reads_writes_and_dead_addresses() {
     let server = Fake::new().serve().await;
     let deadline = Duration::from_millis(300);
     let slow = Duration::from_secs(60);
@@ -227,7 +229,7 @@ async fn the_deadline_holds_for_reads_writes_and_dead_addresses() {
     assert!(start.elapsed() < Duration::from_secs(20));
 
     let start = Instant::now();
-    let error = self::client([dead()])
+    let error = self::client([dead_address()])
         .with_deadline(deadline)
         .lookup_self()
         .await
@@ -238,7 +240,7 @@ async fn the_deadline_holds_for_reads_writes_and_dead_addresses() {
 }
 
 #[tokio::test]
-async fn a_read_leaves_a_node_that_hangs() {
+async fn read_fails_over_from_a_hung_node() {
     let hanging = Fake::new().serve().await;
     let other = Fake::new().serve().await;
     hanging.fake.push(Step::Delay(Duration::from_secs(60)));
@@ -254,23 +256,23 @@ async fn a_read_leaves_a_node_that_hangs() {
 }
 
 #[tokio::test]
-async fn without_a_retry_window_each_address_is_asked_once() {
+async fn zero_retry_window_tries_each_address_once() {
     let server = Fake::new().serve().await;
     for _ in 0..5 {
         server
             .fake
             .push(Step::Fail(Status::unavailable("no leader")));
     }
-    let client = client([dead(), server.url()]).with_retry_window(Duration::ZERO);
+    let client = client([dead_address(), server.url()]).with_retry_window(Duration::ZERO);
     let error = client.lookup_self().await.unwrap_err();
     assert_eq!(error.code(), Code::Unavailable);
     assert_eq!(server.fake.calls().len(), 1);
 }
 
 #[tokio::test]
-async fn calls_about_one_node_go_to_the_first_address_alone() {
+async fn node_specific_calls_use_only_the_first_address() {
     let server = Fake::new().serve().await;
-    let both = client([dead(), server.url()]).with_deadline(Duration::from_millis(300));
+    let both = client([dead_address(), server.url()]).with_deadline(Duration::from_millis(300));
     let error = both.seal_status().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect);
     assert!(server.fake.calls().is_empty());
@@ -348,23 +350,23 @@ async fn every_call_reaches_its_method() {
 }
 
 #[tokio::test]
-async fn request_ids_are_noted_when_asked_for() {
+async fn request_ids_are_recorded_when_enabled() {
     let server = Fake::new().serve().await;
-    let silent = client([server.url()]);
-    silent.lookup_self().await.unwrap();
-    assert_eq!(silent.last_request_id(), None);
-    let noting = Client::builder()
+    let default_client = client([server.url()]);
+    default_client.lookup_self().await.unwrap();
+    assert_eq!(default_client.last_request_id(), None);
+    let recording = Client::builder()
         .address(server.url())
         .token(Secret::new(ROOT))
         .record_request_ids()
         .build()
         .unwrap();
-    noting.lookup_self().await.unwrap();
-    assert_eq!(noting.last_request_id().as_deref(), Some("a-request-id"));
+    recording.lookup_self().await.unwrap();
+    assert_eq!(recording.last_request_id().as_deref(), Some("a-request-id"));
 }
 
 #[tokio::test]
-async fn health_is_asked_without_a_token() {
+async fn health_check_needs_no_token() {
     let server = Fake::new().serve().await;
     let client = client([server.url()]);
     assert_eq!(
@@ -394,10 +396,10 @@ async fn tls_is_verified_against_the_given_certificate() {
         .tls_server_name("localhost");
     trusting.build().unwrap().lookup_self().await.unwrap();
 
-    let stranger = builder()
+    let wrong_ca = builder()
         .ca_pem(other.cert.pem())
         .tls_server_name("localhost");
-    let error = stranger.build().unwrap().lookup_self().await.unwrap_err();
+    let error = wrong_ca.build().unwrap().lookup_self().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect, "{error}");
 
     let wrong_name = builder().ca_pem(ours.cert.pem());

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use fake::{Fake, ROOT, Running, Step, refusal};
+use fake::{Fake, ROOT, RunningFake, Step, error_status};
 use http::Request;
 use prost::Message;
 use prost::bytes::{BufMut, Bytes, BytesMut};
@@ -15,7 +15,7 @@ use tenure_client::{
 
 mod fake;
 
-fn client(servers: &[&Running]) -> Client {
+fn client(servers: &[&RunningFake]) -> Client {
     let addresses = servers.iter().map(|server| server.url());
     Client::builder().addresses(addresses).build().unwrap()
 }
@@ -41,39 +41,42 @@ async fn relay(client: &Client, request: &Request<Bytes>, repeatable: bool) -> R
     client.relay(request, repeatable, deadline).await.unwrap()
 }
 
-fn code_of(answer: &Relayed) -> Code {
-    let status = answer
+fn grpc_code(response: &Relayed) -> Code {
+    let status = response
         .trailers
         .as_ref()
-        .unwrap_or(&answer.headers)
+        .unwrap_or(&response.headers)
         .get("grpc-status");
     Code::from_bytes(status.unwrap().as_bytes())
 }
 
 #[tokio::test]
-async fn a_request_goes_on_to_the_node_that_serves() {
-    let (sealed, open) = (Fake::new().serve().await, Fake::new().serve().await);
-    let refused = refusal(Code::Unavailable, "SEALED", Some("no"));
-    sealed.fake.push(Step::Fail(refused));
-    let client = client(&[&sealed, &open]);
+async fn relayed_request_fails_over() {
+    let (sealed, healthy) = (Fake::new().serve().await, Fake::new().serve().await);
+    let status = error_status(Code::Unavailable, "SEALED", Some("no"));
+    sealed.fake.push(Step::Fail(status));
+    let client = client(&[&sealed, &healthy]);
     let create = call(&proto::CreateTokenRequest::default());
-    let answer = relay(&client, &create, false).await;
-    assert_eq!(code_of(&answer), Code::Ok);
-    let message = proto::CreateTokenResponse::decode(&answer.body[5..]).unwrap();
+    let response = relay(&client, &create, false).await;
+    assert_eq!(grpc_code(&response), Code::Ok);
+    let message = proto::CreateTokenResponse::decode(&response.body[5..]).unwrap();
     assert!(!message.auth.unwrap().client_token.is_empty());
-    assert_eq!(open.fake.calls(), ["create_token"]);
+    assert_eq!(healthy.fake.calls(), ["create_token"]);
 }
 
 #[tokio::test]
-async fn what_may_have_been_done_is_sent_again_only_if_it_is_repeatable() {
-    for (repeatable, wanted) in [(false, Code::Unavailable), (true, Code::Ok)] {
-        let (broken, open) = (Fake::new().serve().await, Fake::new().serve().await);
-        let refused = refusal(Code::Unavailable, "LOST", Some("maybe"));
-        broken.fake.push(Step::Fail(refused));
-        let client = client(&[&broken, &open]);
+async fn possibly_applied_request_is_retried_only_if_repeatable() {
+    for (repeatable, expected) in [(false, Code::Unavailable), (true, Code::Ok)] {
+        let (broken, healthy) = (Fake::new().serve().await, Fake::new().serve().await);
+        let status = error_status(Code::Unavailable, "LOST", Some("maybe"));
+        broken.fake.push(Step::Fail(status));
+        let client = client(&[&broken, &healthy]);
         let create = call(&proto::CreateTokenRequest::default());
         // Without a retry, the error response is relayed to the caller.
-        assert_eq!(code_of(&relay(&client, &create, repeatable).await), wanted);
-        assert_eq!(open.fake.calls().len(), usize::from(repeatable));
+        assert_eq!(
+            grpc_code(&relay(&client, &create, repeatable).await),
+            expected
+        );
+        assert_eq!(healthy.fake.calls().len(), usize::from(repeatable));
     }
 }

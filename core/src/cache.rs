@@ -15,7 +15,7 @@ use std::{
 use crate::{
     policy::AclCache,
     state::{AuditedHeaders, Entities, Mounts, ReadError, Table, View},
-    types::limits::ROWS_KEPT_MAX,
+    types::limits::ROW_CACHE_ENTRIES_MAX,
 };
 
 /// The caches shared by all requests on a node.
@@ -49,14 +49,15 @@ impl<T: Table<Key: Ord>> RowCache<T> {
         let Some(revision) = view.mod_revision::<T>(key)? else {
             return Ok(None);
         };
-        let kept = self.rows().get(key).cloned();
-        if let Some((_, value)) = kept.filter(|(of, _)| *of == revision) {
+        let cached = self.rows().get(key).cloned();
+        if let Some((_, value)) = cached.filter(|(cached_revision, _)| *cached_revision == revision)
+        {
             return Ok(Some(value));
         }
         let value = view.get::<T>(key)?.map(|row| Arc::new(row.value));
         if let Some(value) = value.clone() {
             let mut rows = self.rows();
-            if rows.len() >= ROWS_KEPT_MAX {
+            if rows.len() >= ROW_CACHE_ENTRIES_MAX {
                 rows.clear();
             }
             rows.insert(key.clone(), (revision, value));
@@ -74,7 +75,7 @@ impl<T: Table<Key = ()>> RowCache<T> {
     ///
     /// # Errors
     /// Fails if storage cannot be read.
-    pub fn of(&self, view: &View<'_>) -> Result<Option<Arc<T::Value>>, ReadError> {
+    pub fn singleton(&self, view: &View<'_>) -> Result<Option<Arc<T::Value>>, ReadError> {
         self.row(view, &())
     }
 }
@@ -102,17 +103,17 @@ mod tests {
     };
 
     #[test]
-    fn a_row_is_decoded_once_for_each_revision() {
+    fn row_is_decoded_once_per_revision() {
         let mut random = TestRandom::new(1);
         let barrier = Barrier::new(&Keyring::generate(UnixMillis::new(0), &mut random)).unwrap();
         let cache = RowCache::<TokenTunings>::default();
-        let of = |store: &MemoryStore| cache.of(&View::new(store, &barrier)).unwrap();
+        let read = |store: &MemoryStore| cache.singleton(&View::new(store, &barrier)).unwrap();
         let tuning = |seconds| TokenTuning {
             default_ttl: None,
             max_ttl: Ttl::from_seconds(seconds).ok(),
         };
         let mut store = MemoryStore::default();
-        assert_eq!(of(&store), None);
+        assert_eq!(read(&store), None);
         let mut write = |store: &mut MemoryStore, seconds| {
             let mut txn = Txn::default();
             txn.insert::<TokenTunings>(&barrier, &(), &tuning(seconds), &mut random)
@@ -121,11 +122,11 @@ mod tests {
         };
         write(&mut store, 1);
         let before = store.clone();
-        let first = of(&store).unwrap();
-        assert!(*first == tuning(1) && Arc::ptr_eq(&first, &of(&store).unwrap()));
+        let first = read(&store).unwrap();
+        assert!(*first == tuning(1) && Arc::ptr_eq(&first, &read(&store).unwrap()));
         write(&mut store, 2);
-        assert_eq!(*of(&store).unwrap(), tuning(2));
+        assert_eq!(*read(&store).unwrap(), tuning(2));
         // A view from before the change still sees the old value.
-        assert_eq!(*of(&before).unwrap(), tuning(1));
+        assert_eq!(*read(&before).unwrap(), tuning(1));
     }
 }

@@ -8,7 +8,7 @@ use std::fmt;
 
 use crate::{
     mount::MountError,
-    refusal::Refusal,
+    request_error::RequestError,
     state::View,
     token::{ErrorKind, TokenError},
 };
@@ -66,10 +66,10 @@ impl From<VersionTooLow> for MountError {
     }
 }
 
-impl From<VersionTooLow> for Refusal {
+impl From<VersionTooLow> for RequestError {
     fn from(error: VersionTooLow) -> Self {
         Self::new(ErrorKind::FailedPrecondition, VersionTooLow::REASON, "")
-            .saying(error.to_string())
+            .with_message(error.to_string())
     }
 }
 
@@ -83,7 +83,7 @@ pub fn is_at_least(view: &View<'_>, version: ClusterVersion) -> bool {
     current(view) >= version
 }
 
-/// Checks that the cluster is at `required` or later. `?` converts the error into a [`Refusal`], a
+/// Checks that the cluster is at `required` or later. `?` converts the error into a [`RequestError`], a
 /// [`MountError`] or a [`TokenError`].
 ///
 /// # Errors
@@ -127,11 +127,11 @@ mod tests {
         assert!(is_at_least(&view, ClusterVersion::V1));
         assert!(!is_at_least(&view, ClusterVersion::V2));
         let error = require(&view, ClusterVersion::V2, "a feature").unwrap_err();
-        for refusal in [Refusal::from(error), MountError::from(error).into()] {
-            assert_eq!(refusal.kind, ErrorKind::FailedPrecondition);
-            assert_eq!(refusal.reason, "CLUSTER_VERSION_TOO_LOW");
+        for converted in [RequestError::from(error), MountError::from(error).into()] {
+            assert_eq!(converted.kind, ErrorKind::FailedPrecondition);
+            assert_eq!(converted.reason, "CLUSTER_VERSION_TOO_LOW");
             assert_eq!(
-                refusal.message,
+                converted.message,
                 "a feature requires cluster version 2, but the cluster is at version 1: upgrade \
                  every node, then run `tenure operator cluster-version raise`"
             );

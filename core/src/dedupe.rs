@@ -44,7 +44,7 @@ impl DedupeError {
 
 /// The saved response to a request, as encoded by the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordedAnswer {
+pub struct SavedResponse {
     /// The encoded response.
     pub bytes: Secret<Vec<u8>>,
     /// Whether the response was wrapped. If so, `bytes` holds the wrapping information.
@@ -67,9 +67,9 @@ impl RequestKey {
         method: &str,
         body: &[u8],
     ) -> Result<Self, DedupeError> {
-        let fits = (1..=REQUEST_ID_BYTES_MAX).contains(&request_id.len())
+        let is_valid = (1..=REQUEST_ID_BYTES_MAX).contains(&request_id.len())
             && request_id.bytes().all(|byte| byte.is_ascii_graphic());
-        if !fits {
+        if !is_valid {
             return Err(DedupeError::Malformed);
         }
         let barrier = view.barrier();
@@ -83,19 +83,19 @@ impl RequestKey {
     ///
     /// A missing record also enters the read set. Of two concurrent attempts, one therefore
     /// conflicts, is planned again, and finds the other's response.
-    pub fn answer(
+    pub fn saved_response(
         &self,
         view: &View<'_>,
         now: UnixMillis,
-    ) -> Result<Option<RecordedAnswer>, DedupeError> {
+    ) -> Result<Option<SavedResponse>, DedupeError> {
         match view.get::<Dedupes>(&self.hash)? {
             Some(row) if now < row.value.expires => {
-                let found = row.value;
-                match found.fingerprint == self.fingerprint {
-                    true if found.pending => Err(DedupeError::Pending),
-                    true => Ok(Some(RecordedAnswer {
-                        bytes: found.answer,
-                        wrapped: found.wrapped,
+                let record = row.value;
+                match record.fingerprint == self.fingerprint {
+                    true if record.pending => Err(DedupeError::Pending),
+                    true => Ok(Some(SavedResponse {
+                        bytes: record.response,
+                        wrapped: record.wrapped,
                     })),
                     false => Err(DedupeError::Reused),
                 }
@@ -109,15 +109,15 @@ impl RequestKey {
         &self,
         view: &View<'_>,
         txn: &mut Txn,
-        answer: RecordedAnswer,
+        response: SavedResponse,
         now: UnixMillis,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
         let row = DedupeRecord {
             fingerprint: self.fingerprint,
-            answer: answer.bytes,
+            response: response.bytes,
             expires: now.saturating_add_ms(DEDUPE_WINDOW_MS),
-            wrapped: answer.wrapped,
+            wrapped: response.wrapped,
             pending: false,
         };
         self.write(view, txn, &row, random)
@@ -145,7 +145,7 @@ impl RequestKey {
 pub struct PendingRequest {
     key: RequestKey,
     /// The response to return, unless the external result completes it.
-    pub answer: RecordedAnswer,
+    pub response: SavedResponse,
     /// Until this time, retries fail with [`DedupeError::Pending`]. Afterwards a new attempt may
     /// start.
     until: UnixMillis,
@@ -153,8 +153,12 @@ pub struct PendingRequest {
 
 impl PendingRequest {
     /// Creates a pending request that must finish before `until`.
-    pub fn new(key: RequestKey, answer: RecordedAnswer, until: UnixMillis) -> Self {
-        Self { key, answer, until }
+    pub fn new(key: RequestKey, response: SavedResponse, until: UnixMillis) -> Self {
+        Self {
+            key,
+            response,
+            until,
+        }
     }
 
     /// Marks the request as in progress, in its first transaction.
@@ -166,7 +170,7 @@ impl PendingRequest {
     ) -> Result<(), BarrierError> {
         let row = DedupeRecord {
             fingerprint: self.key.fingerprint,
-            answer: Secret::new(Vec::new()),
+            response: Secret::new(Vec::new()),
             expires: self.until,
             wrapped: false,
             pending: true,
@@ -179,18 +183,18 @@ impl PendingRequest {
         &self,
         view: &View<'_>,
         txn: &mut Txn,
-        answer: RecordedAnswer,
+        response: SavedResponse,
         now: UnixMillis,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
-        self.key.record(view, txn, answer, now, random)
+        self.key.record(view, txn, response, now, random)
     }
 
     /// Deletes the in-progress marker after a failure, so that a retry starts over.
     ///
     /// If this attempt timed out and a newer one has started, the newer marker is left in place.
     /// Deleting it would let a third attempt run concurrently with the second.
-    pub fn forget(&self, view: &View<'_>, txn: &mut Txn) -> Result<(), ReadError> {
+    pub fn abandon(&self, view: &View<'_>, txn: &mut Txn) -> Result<(), ReadError> {
         let row = view.get::<Dedupes>(&self.key.hash)?;
         if row.is_some_and(|row| row.value.pending && row.value.expires == self.until) {
             txn.delete::<Dedupes>(&self.key.hash);
@@ -226,7 +230,7 @@ mod tests {
             }
         }
 
-        fn ask(
+        fn lookup(
             &self,
             caller: u8,
             id: &str,
@@ -237,20 +241,20 @@ mod tests {
             let caller = TokenHash::from_slice(&[caller; 32]).unwrap();
             let key = RequestKey::new(&view, &caller, id, "Create", body)?;
             Ok(key
-                .answer(&view, now)?
-                .map(|answer| answer.bytes.expose().clone()))
+                .saved_response(&view, now)?
+                .map(|response| response.bytes.expose().clone()))
         }
 
-        fn record(&mut self, caller: u8, id: &str, body: &[u8], answer: &[u8]) {
+        fn record(&mut self, caller: u8, id: &str, body: &[u8], response: &[u8]) {
             let view = View::new(&self.store, &self.barrier);
             let caller = TokenHash::from_slice(&[caller; 32]).unwrap();
             let key = RequestKey::new(&view, &caller, id, "Create", body).unwrap();
             let mut txn = Txn::default();
-            let answer = RecordedAnswer {
-                bytes: Secret::new(answer.to_vec()),
+            let response = SavedResponse {
+                bytes: Secret::new(response.to_vec()),
                 wrapped: false,
             };
-            key.record(&view, &mut txn, answer, NOW, &mut self.random)
+            key.record(&view, &mut txn, response, NOW, &mut self.random)
                 .unwrap();
             self.store.commit(txn.into_ops());
         }
@@ -259,80 +263,80 @@ mod tests {
             let view = View::new(&self.store, &self.barrier);
             let caller = TokenHash::from_slice(&[1; 32]).unwrap();
             let key = RequestKey::new(&view, &caller, "id", "Create", b"body").unwrap();
-            let answer = RecordedAnswer {
+            let response = SavedResponse {
                 bytes: Secret::new(Vec::new()),
                 wrapped: false,
             };
-            let request = PendingRequest::new(key, answer, until);
+            let request = PendingRequest::new(key, response, until);
             let mut txn = Txn::default();
             request.begin(&view, &mut txn, &mut self.random).unwrap();
             self.store.commit(txn.into_ops());
             request
         }
 
-        fn forget(&mut self, request: &PendingRequest) {
+        fn abandon(&mut self, request: &PendingRequest) {
             let mut txn = Txn::default();
             let view = View::new(&self.store, &self.barrier);
-            request.forget(&view, &mut txn).unwrap();
+            request.abandon(&view, &mut txn).unwrap();
             self.store.commit(txn.into_ops());
         }
     }
 
     #[test]
-    fn an_id_gives_its_answer_within_the_window() {
+    fn saved_response_is_returned_within_the_window() {
         let mut fixture = Fixture::new();
-        assert_eq!(fixture.ask(1, "id", b"body", NOW).unwrap(), None);
+        assert_eq!(fixture.lookup(1, "id", b"body", NOW).unwrap(), None);
         fixture.record(1, "id", b"body", b"answer");
         assert_eq!(
-            fixture.ask(1, "id", b"body", NOW).unwrap(),
+            fixture.lookup(1, "id", b"body", NOW).unwrap(),
             Some(b"answer".to_vec())
         );
         let end = NOW.saturating_add_ms(DEDUPE_WINDOW_MS);
-        assert_eq!(fixture.ask(1, "id", b"body", end).unwrap(), None);
+        assert_eq!(fixture.lookup(1, "id", b"body", end).unwrap(), None);
         assert!(matches!(
-            fixture.ask(1, "id", b"other", NOW),
+            fixture.lookup(1, "id", b"other", NOW),
             Err(DedupeError::Reused)
         ));
         // Request IDs are scoped to their caller.
-        assert_eq!(fixture.ask(2, "id", b"body", NOW).unwrap(), None);
+        assert_eq!(fixture.lookup(2, "id", b"body", NOW).unwrap(), None);
     }
 
     #[test]
-    fn a_repetition_waits_for_a_request_that_is_being_carried_out() {
+    fn retry_is_rejected_while_the_request_is_in_progress() {
         let mut fixture = Fixture::new();
         let until = NOW.saturating_add_ms(5);
-        let ask = |fixture: &Fixture, now| fixture.ask(1, "id", b"body", now);
+        let lookup = |fixture: &Fixture, now| fixture.lookup(1, "id", b"body", now);
         let first = fixture.begin(until);
-        assert!(matches!(ask(&fixture, NOW), Err(DedupeError::Pending)));
+        assert!(matches!(lookup(&fixture, NOW), Err(DedupeError::Pending)));
         // The attempt has timed out.
-        assert_eq!(ask(&fixture, until).unwrap(), None);
-        fixture.forget(&first);
-        assert_eq!(ask(&fixture, NOW).unwrap(), None);
+        assert_eq!(lookup(&fixture, until).unwrap(), None);
+        fixture.abandon(&first);
+        assert_eq!(lookup(&fixture, NOW).unwrap(), None);
     }
 
     #[test]
-    fn an_attempt_that_ends_late_forgets_no_other_one() {
+    fn abandoning_a_stale_attempt_leaves_newer_attempts_intact() {
         let mut fixture = Fixture::new();
         let until = NOW.saturating_add_ms(5);
         let first = fixture.begin(until);
         let second = fixture.begin(until.saturating_add_ms(5));
-        fixture.forget(&first);
-        let ask = |fixture: &Fixture| fixture.ask(1, "id", b"body", until);
-        assert!(matches!(ask(&fixture), Err(DedupeError::Pending)));
-        fixture.forget(&second);
-        assert_eq!(ask(&fixture).unwrap(), None);
+        fixture.abandon(&first);
+        let lookup = |fixture: &Fixture| fixture.lookup(1, "id", b"body", until);
+        assert!(matches!(lookup(&fixture), Err(DedupeError::Pending)));
+        fixture.abandon(&second);
+        assert_eq!(lookup(&fixture).unwrap(), None);
         // The second attempt's saved response is not deleted either.
         fixture.record(1, "id", b"body", b"answer");
-        fixture.forget(&first);
-        assert_eq!(ask(&fixture).unwrap(), Some(b"answer".to_vec()));
+        fixture.abandon(&first);
+        assert_eq!(lookup(&fixture).unwrap(), Some(b"answer".to_vec()));
     }
 
     #[test]
-    fn malformed_ids_are_refused() {
+    fn malformed_ids_are_rejected() {
         let fixture = Fixture::new();
         for id in ["", "a b", "\n", "\u{e9}", &"x".repeat(129)] {
             assert!(
-                matches!(fixture.ask(1, id, b"", NOW), Err(DedupeError::Malformed)),
+                matches!(fixture.lookup(1, id, b"", NOW), Err(DedupeError::Malformed)),
                 "{id:?}"
             );
         }

@@ -29,14 +29,14 @@ const DAYS: [&str; 7] = [
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// A layout element and the function that formats it.
-type Part = (&'static str, fn(&Time) -> String);
+type LayoutElement = (&'static str, fn(&Time) -> String);
 
 /// The supported layout elements. The first match wins.
-const PARTS: [Part; 41] = [
+const ELEMENTS: [LayoutElement; 41] = [
     ("January", |time| time.month_name().to_owned()),
-    ("Jan", |time| short(time.month_name())),
+    ("Jan", |time| abbreviate(time.month_name())),
     ("Monday", |time| time.day_name().to_owned()),
-    ("Mon", |time| short(time.day_name())),
+    ("Mon", |time| abbreviate(time.day_name())),
     ("MST", |_| "UTC".to_owned()),
     ("2006", |time| format!("{:04}", time.year)),
     ("__2", |time| format!("{:3}", time.day_of_year)),
@@ -44,18 +44,18 @@ const PARTS: [Part; 41] = [
     ("002", |time| format!("{:03}", time.day_of_year)),
     ("01", |time| format!("{:02}", time.month)),
     ("02", |time| format!("{:02}", time.day)),
-    ("03", |time| format!("{:02}", time.hour_of_12())),
+    ("03", |time| format!("{:02}", time.hour12())),
     ("04", |time| format!("{:02}", time.minute)),
     ("05", |time| format!("{:02}", time.second)),
     ("06", |time| format!("{:02}", time.year % 100)),
     ("15", |time| format!("{:02}", time.hour)),
     ("1", |time| time.month.to_string()),
     ("2", |time| time.day.to_string()),
-    ("3", |time| time.hour_of_12().to_string()),
+    ("3", |time| time.hour12().to_string()),
     ("4", |time| time.minute.to_string()),
     ("5", |time| time.second.to_string()),
-    ("PM", |time| time.half("AM", "PM")),
-    ("pm", |time| time.half("am", "pm")),
+    ("PM", |time| time.meridiem("AM", "PM")),
+    ("pm", |time| time.meridiem("am", "pm")),
     ("-07:00:00", |_| "+00:00:00".to_owned()),
     ("-070000", |_| "+000000".to_owned()),
     ("-07:00", |_| "+00:00".to_owned()),
@@ -90,48 +90,52 @@ struct Time {
 }
 
 /// Formats `at` according to the Go layout string `layout`.
-pub fn format(at: UnixMillis, example: &str) -> String {
-    let (time, mut text, mut rest) = (Time::of(at), String::new(), example);
+pub fn format(at: UnixMillis, layout: &str) -> String {
+    let (time, mut text, mut rest) = (Time::from_unix(at), String::new(), layout);
     while let Some(first) = rest.chars().next() {
-        let part = PARTS.iter().find(|(part, _)| is_part(part, rest));
-        let known = part.map(|(part, write)| (part.len(), write(&time)));
-        let (length, written) = known.unwrap_or_else(|| (first.len_utf8(), first.to_string()));
-        text.push_str(&written);
+        let element = ELEMENTS
+            .iter()
+            .find(|(element, _)| starts_with_element(element, rest));
+        let matched = element.map(|(element, write)| (element.len(), write(&time)));
+        let (length, formatted) = matched.unwrap_or_else(|| (first.len_utf8(), first.to_string()));
+        text.push_str(&formatted);
         rest = rest.get(length..).unwrap_or_default();
     }
     text
 }
 
-fn is_part(part: &str, text: &str) -> bool {
-    let Some(behind) = text.strip_prefix(part) else {
+fn starts_with_element(element: &str, text: &str) -> bool {
+    let Some(rest) = text.strip_prefix(element) else {
         return false;
     };
-    match part {
+    match element {
         // As in Go, "Janet" is literal text, and "_2006" is an underscore followed by the year.
-        "Jan" | "Mon" => !behind.starts_with(|next: char| next.is_ascii_lowercase()),
-        "_2" => !behind.starts_with("006"),
-        part if part.starts_with('.') => !behind.starts_with(|next: char| next.is_ascii_digit()),
+        "Jan" | "Mon" => !rest.starts_with(|next: char| next.is_ascii_lowercase()),
+        "_2" => !rest.starts_with("006"),
+        element if element.starts_with('.') => {
+            !rest.starts_with(|next: char| next.is_ascii_digit())
+        }
         _ => true,
     }
 }
 
-fn short(name: &str) -> String {
+fn abbreviate(name: &str) -> String {
     name.chars().take(3).collect()
 }
 
 impl Time {
-    fn of(at: UnixMillis) -> Self {
-        let (mut days, of_day) = (at.get() / DAY_MS, at.get() % DAY_MS);
+    fn from_unix(at: UnixMillis) -> Self {
+        let (mut days, ms_of_day) = (at.get() / DAY_MS, at.get() % DAY_MS);
         let day_of_week = usize::try_from(days % 7).unwrap_or_default();
         let mut year = 1970;
-        while days >= days_of_year(year) {
-            days -= days_of_year(year);
+        while days >= days_in_year(year) {
+            days -= days_in_year(year);
             year += 1;
         }
         let day_of_year = days + 1;
         let mut month = 1;
-        while days >= days_of_month(year, month) {
-            days -= days_of_month(year, month);
+        while days >= days_in_month(year, month) {
+            days -= days_in_month(year, month);
             month += 1;
         }
         Self {
@@ -140,10 +144,10 @@ impl Time {
             day: days + 1,
             day_of_year,
             day_of_week,
-            hour: of_day / 3_600_000,
-            minute: of_day / 60_000 % 60,
-            second: of_day / 1_000 % 60,
-            millis: of_day % 1_000,
+            hour: ms_of_day / 3_600_000,
+            minute: ms_of_day / 60_000 % 60,
+            second: ms_of_day / 1_000 % 60,
+            millis: ms_of_day % 1_000,
         }
     }
 
@@ -156,17 +160,17 @@ impl Time {
         DAYS.get(self.day_of_week).copied().unwrap_or_default()
     }
 
-    fn hour_of_12(&self) -> u64 {
+    fn hour12(&self) -> u64 {
         match self.hour % 12 {
             0 => 12,
             hour => hour,
         }
     }
 
-    fn half(&self, before: &str, after: &str) -> String {
+    fn meridiem(&self, am: &str, pm: &str) -> String {
         match self.hour < 12 {
-            true => before.to_owned(),
-            false => after.to_owned(),
+            true => am.to_owned(),
+            false => pm.to_owned(),
         }
     }
 
@@ -181,11 +185,11 @@ fn is_leap(year: u64) -> bool {
     year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
 }
 
-fn days_of_year(year: u64) -> u64 {
+fn days_in_year(year: u64) -> u64 {
     365 + u64::from(is_leap(year))
 }
 
-fn days_of_month(year: u64, month: u64) -> u64 {
+fn days_in_month(year: u64, month: u64) -> u64 {
     match month {
         2 => 28 + u64::from(is_leap(year)),
         4 | 6 | 9 | 11 => 30,
@@ -199,10 +203,10 @@ mod tests {
 
     /// The expected values are Go's output.
     #[test]
-    fn times_are_written_as_go_does() {
+    fn output_matches_go() {
         let noon = 1_709_210_096_120; // Thursday, 29 February 2024, 12:34:56.12
         let night = 1_735_603_205_000; // Tuesday, 31 December 2024, 00:00:05
-        for (at, example, wanted) in [
+        for (at, layout, expected) in [
             (noon, "2006-01-02T15:04:05Z07:00", "2024-02-29T12:34:56Z"),
             (noon, "20060102150405", "20240229123456"),
             (
@@ -228,7 +232,7 @@ mod tests {
             (night, "05.999 a_2006 Janet", "05 a_2024 Janet"),
             (0, "2006 Mon", "1970 Thu"),
         ] {
-            assert_eq!(format(UnixMillis::new(at), example), wanted, "{example}");
+            assert_eq!(format(UnixMillis::new(at), layout), expected, "{layout}");
         }
     }
 }

@@ -22,7 +22,7 @@ pub mod outbound;
 pub mod policy;
 pub mod quota;
 pub mod random;
-pub mod refusal;
+pub mod request_error;
 pub mod seal;
 pub mod shared_map;
 pub mod state;

@@ -36,7 +36,7 @@ pub fn below(random: &mut dyn Random, bound: u8) -> u8 {
 }
 
 /// Random bytes requested per call to the source. Each call is costly, and this covers most IDs.
-const DRAWN_BYTES: usize = 32;
+const BATCH_BYTES: usize = 32;
 
 /// Appends `count` uniform base62 characters to `text`.
 pub fn push_base62(random: &mut dyn Random, count: usize, text: &mut String) {
@@ -45,10 +45,10 @@ pub fn push_base62(random: &mut dyn Random, count: usize, text: &mut String) {
     let limit = 256 / BASE62.len() * BASE62.len();
     let end = text.len() + count;
     while text.len() < end {
-        let drawn = Zeroizing::new(array::<DRAWN_BYTES>(random));
-        let fair = drawn.iter().map(|byte| usize::from(*byte));
-        let fair = fair.filter(|byte| *byte < limit).take(end - text.len());
-        text.extend(fair.map(|byte| char::from(BASE62[byte % BASE62.len()])));
+        let batch = Zeroizing::new(array::<BATCH_BYTES>(random));
+        let unbiased = batch.iter().map(|byte| usize::from(*byte));
+        let unbiased = unbiased.filter(|byte| *byte < limit).take(end - text.len());
+        text.extend(unbiased.map(|byte| char::from(BASE62[byte % BASE62.len()])));
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn base62_has_the_length_and_alphabet() {
+    fn base62_has_the_expected_length_and_alphabet() {
         let mut text = String::from("x.");
         push_base62(&mut TestRandom::new(2), 24, &mut text);
         assert_eq!(text.len(), 26);
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn base62_is_uniform_and_as_long_as_asked() {
+    fn base62_is_uniform_and_has_the_requested_length() {
         let mut random = TestRandom::new(3);
         let mut text = String::new();
         for length in 0..200 {

@@ -87,10 +87,10 @@ impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
 
     /// Returns the first entry whose key satisfies `predicate`. The predicate must be monotonic:
     /// once true, it is true for all larger keys.
-    fn first_where(&self, late: impl Fn(&K) -> bool) -> Option<(&K, &V)> {
+    fn first_where(&self, predicate: impl Fn(&K) -> bool) -> Option<(&K, &V)> {
         let (mut tree, mut found) = (&self.root, None);
         while let Some(node) = tree {
-            tree = if late(&node.key) {
+            tree = if predicate(&node.key) {
                 found = Some((&node.key, &node.value));
                 &node.left
             } else {
@@ -108,9 +108,9 @@ impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
     /// Inserts a value and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let rank = rank_of(&key);
-        let before = insert(&mut self.root, rank, key, value);
-        self.len += usize::from(before.is_none());
-        before
+        let previous = insert(&mut self.root, rank, key, value);
+        self.len += usize::from(previous.is_none());
+        previous
     }
 
     /// Removes `key` and returns its value.
@@ -124,9 +124,13 @@ impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
 
     /// Removes every entry whose key satisfies neither `is_before` nor `is_after`. `is_before` must
     /// hold for a prefix of the key order, and `is_after` for a suffix.
-    pub fn remove_between(&mut self, before: impl Fn(&K) -> bool, behind: impl Fn(&K) -> bool) {
-        let (left, rest) = split(self.root.take(), &before);
-        let (middle, right) = split(rest, &|key| !behind(key));
+    pub fn remove_between(
+        &mut self,
+        is_before: impl Fn(&K) -> bool,
+        is_after: impl Fn(&K) -> bool,
+    ) {
+        let (left, rest) = split(self.root.take(), &is_before);
+        let (middle, right) = split(rest, &|key| !is_after(key));
         self.len -= count(&middle);
         self.root = join(left, right);
     }
@@ -190,19 +194,19 @@ fn remove<K: Ord + Clone, V: Clone>(tree: &mut Tree<K, V>, key: &K) {
 /// prefix of the key order.
 fn split<K: Clone, V: Clone>(
     tree: Tree<K, V>,
-    early: &impl Fn(&K) -> bool,
+    goes_left: &impl Fn(&K) -> bool,
 ) -> (Tree<K, V>, Tree<K, V>) {
     let Some(mut node) = tree else {
         return (None, None);
     };
-    let own = Arc::make_mut(&mut node);
-    if early(&own.key) {
-        let (left, right) = split(own.right.take(), early);
-        own.right = left;
+    let unshared = Arc::make_mut(&mut node);
+    if goes_left(&unshared.key) {
+        let (left, right) = split(unshared.right.take(), goes_left);
+        unshared.right = left;
         (Some(node), right)
     } else {
-        let (left, right) = split(own.left.take(), early);
-        own.left = right;
+        let (left, right) = split(unshared.left.take(), goes_left);
+        unshared.left = right;
         (left, Some(node))
     }
 }
@@ -213,12 +217,12 @@ fn join<K: Ord + Clone, V: Clone>(left: Tree<K, V>, right: Tree<K, V>) -> Tree<K
         (None, tree) | (tree, None) => tree,
         (Some(mut left), Some(mut right)) => {
             if (left.rank, &left.key) > (right.rank, &right.key) {
-                let own = Arc::make_mut(&mut left);
-                own.right = join(own.right.take(), Some(right));
+                let unshared = Arc::make_mut(&mut left);
+                unshared.right = join(unshared.right.take(), Some(right));
                 Some(left)
             } else {
-                let own = Arc::make_mut(&mut right);
-                own.left = join(Some(left), own.left.take());
+                let unshared = Arc::make_mut(&mut right);
+                unshared.left = join(Some(left), unshared.left.take());
                 Some(right)
             }
         }
@@ -252,7 +256,7 @@ mod tests {
         Insert(u8, u16),
         Remove(u8),
         RemoveRange(u8, u8),
-        Keep,
+        Snapshot,
     }
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -260,12 +264,15 @@ mod tests {
             6 => (any::<u8>(), any::<u16>()).prop_map(|(key, value)| Step::Insert(key, value)),
             3 => any::<u8>().prop_map(Step::Remove),
             1 => (any::<u8>(), any::<u8>()).prop_map(|(from, to)| Step::RemoveRange(from, to)),
-            1 => Just(Step::Keep),
+            1 => Just(Step::Snapshot),
         ];
         prop::collection::vec(step, 1..200)
     }
 
-    fn same(map: &SharedMap<u8, u16>, model: &BTreeMap<u8, u16>) -> Result<(), TestCaseError> {
+    fn assert_matches_model(
+        map: &SharedMap<u8, u16>,
+        model: &BTreeMap<u8, u16>,
+    ) -> Result<(), TestCaseError> {
         prop_assert_eq!(map.len(), model.len());
         prop_assert!(map.iter().eq(model.iter()));
         for key in 0..=u8::MAX {
@@ -278,9 +285,9 @@ mod tests {
     proptest! {
         /// The map behaves like a `BTreeMap`, and later updates never change a clone.
         #[test]
-        fn it_is_a_map_and_clones_stand_still(steps in steps()) {
+        fn matches_btree_map_and_clones_are_immutable(steps in steps()) {
             let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
-            let mut kept = Vec::new();
+            let mut snapshots = Vec::new();
             for step in steps {
                 match step {
                     Step::Insert(key, value) => {
@@ -291,12 +298,12 @@ mod tests {
                         map.remove_between(|key| *key < from, |key| *key >= to.max(from));
                         model.retain(|key, _| *key < from || *key >= to.max(from));
                     }
-                    Step::Keep => kept.push((map.clone(), model.clone())),
+                    Step::Snapshot => snapshots.push((map.clone(), model.clone())),
                 }
             }
-            kept.push((map, model));
-            for (map, model) in &kept {
-                same(map, model)?;
+            snapshots.push((map, model));
+            for (map, model) in &snapshots {
+                assert_matches_model(map, model)?;
             }
         }
     }
@@ -308,22 +315,25 @@ mod tests {
         for key in 0..100_000 {
             map.insert(key, key);
         }
-        fn own(tree: &Tree<u64, u64>) -> usize {
+        fn count_unshared(tree: &Tree<u64, u64>) -> usize {
             match tree {
                 Some(node) if Arc::strong_count(node) == 1 => {
-                    1 + own(&node.left) + own(&node.right)
+                    1 + count_unshared(&node.left) + count_unshared(&node.right)
                 }
                 _ => 0,
             }
         }
-        let held = map.clone();
-        let mut most = 0;
+        let snapshot = map.clone();
+        let mut max_copied = 0;
         for key in 0..1_000 {
             let mut changed = map.clone();
             changed.insert(key * 97, 0);
-            most = most.max(own(&changed.root));
+            max_copied = max_copied.max(count_unshared(&changed.root));
         }
-        assert!((1..=100).contains(&most), "{most} entries were copied");
-        assert_eq!(held.get(&97), Some(&97));
+        assert!(
+            (1..=100).contains(&max_copied),
+            "{max_copied} entries were copied"
+        );
+        assert_eq!(snapshot.get(&97), Some(&97));
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     cluster_version::ClusterVersion,
     random::Random,
-    state::{Op, Store, StoreError, Stored},
+    state::{Op, Store, StoreError, StoredRecord},
 };
 
 /// A deterministic random source (SplitMix64). It is not secure; use it only in tests.
@@ -46,9 +46,11 @@ impl Random for TestRandom {
     clippy::disallowed_methods,
     reason = "only tests read the environment, to get their case count"
 )]
-pub(crate) fn cases(usual: u32) -> proptest::test_runner::Config {
-    let asked = std::env::var("PROPTEST_CASES").ok();
-    let cases = asked.and_then(|text| text.parse().ok()).unwrap_or(usual);
+pub(crate) fn cases(default_cases: u32) -> proptest::test_runner::Config {
+    let requested = std::env::var("PROPTEST_CASES").ok();
+    let cases = requested
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(default_cases);
     proptest::test_runner::Config {
         cases,
         ..Default::default()
@@ -70,7 +72,7 @@ pub enum Change {
 /// An in-memory model of the replicated store, with ordered keys and one revision per transaction.
 #[derive(Clone, Default)]
 pub struct MemoryStore {
-    records: BTreeMap<Bytes, Stored>,
+    records: BTreeMap<Bytes, StoredRecord>,
     revision: u64,
     /// `None`: the current version, as in a new cluster.
     cluster_version: Option<ClusterVersion>,
@@ -94,7 +96,7 @@ impl MemoryStore {
                     value,
                     create_revision,
                 } => {
-                    let stored = Stored {
+                    let stored = StoredRecord {
                         value,
                         create_revision: create_revision.unwrap_or(revision),
                         mod_revision: revision,
@@ -104,7 +106,7 @@ impl MemoryStore {
                 }
                 Op::PutAtRevision { prefix, value } => {
                     let key = Bytes::from([prefix.as_ref(), &revision.to_be_bytes()].concat());
-                    let stored = Stored {
+                    let stored = StoredRecord {
                         value,
                         create_revision: revision,
                         mod_revision: revision,
@@ -126,7 +128,7 @@ impl MemoryStore {
     }
 
     /// Returns all records in key order.
-    pub fn records(&self) -> &BTreeMap<Bytes, Stored> {
+    pub fn records(&self) -> &BTreeMap<Bytes, StoredRecord> {
         &self.records
     }
 
@@ -136,13 +138,13 @@ impl MemoryStore {
     }
 
     /// Overwrites a record with raw bytes, to simulate an attacker with write access to the disk.
-    pub fn tamper(&mut self, key: Bytes, stored: Stored) {
+    pub fn tamper(&mut self, key: Bytes, stored: StoredRecord) {
         self.records.insert(key, stored);
     }
 }
 
 impl Store for MemoryStore {
-    fn get(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+    fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
         Ok(self.records.get(key).cloned())
     }
 
@@ -151,7 +153,7 @@ impl Store for MemoryStore {
         start: &[u8],
         end: &[u8],
         limit: usize,
-    ) -> Result<Vec<(Bytes, Stored)>, StoreError> {
+    ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
         let from = Bytes::copy_from_slice(start);
         let rows = self
             .records

@@ -56,7 +56,7 @@ pub const SHORT_RESPONSES_RESERVE_BYTES: usize = 32 << 20;
 pub const HEALTH_CALLS_MAX: usize = 1_024;
 /// Maximum length of an error message. It is sent twice in headers, encoding can triple its size,
 /// and many clients limit headers to 8 KiB.
-pub const REFUSAL_BYTES_MAX: usize = 1_536;
+pub const ERROR_MESSAGE_BYTES_MAX: usize = 1_536;
 /// Default maximum size of a request's headers. It fits a 4,000-character token plus the usual
 /// headers.
 pub const HEADER_BYTES_MAX: u32 = 16 << 10;
@@ -135,15 +135,15 @@ pub const LOG_FLUSH_MS_MAX: u64 = 2_000;
 pub const LOG_REPEAT_MS: u64 = 60_000;
 /// How often an informational message may repeat within the window, such as when a node is sealed,
 /// unsealed and sealed again.
-pub const LOG_NEWS_PER_MINUTE: u32 = 5;
+pub const LOG_INFO_REPEATS_PER_MINUTE: u32 = 5;
 /// Maximum number of lines that one call site may log within the window, whatever their text.
-pub const LOG_PLACE_LINES_PER_MINUTE: u32 = 60;
+pub const LOG_CALLSITE_LINES_PER_MINUTE: u32 = 60;
 /// Maximum number of messages tracked for deduplication. Each takes about 400 bytes.
-pub const LOG_REPEATS_KEPT_MAX: usize = 1_024;
+pub const LOG_REPEATS_TRACKED_MAX: usize = 1_024;
 /// Bytes of a message that are stored to report later that it was suppressed.
 pub const LOG_REPEAT_TEXT_BYTES_MAX: usize = 256;
 /// Interval between checks for suppressed messages that have stopped repeating.
-pub const LOG_REPEATS_LOOK_MS: u64 = 10_000;
+pub const LOG_REPEATS_POLL_MS: u64 = 10_000;
 
 /// Default interval between checks for changed certificate files.
 pub const TLS_RELOAD_POLL_MS: u64 = 10_000;
@@ -152,7 +152,7 @@ pub const ACCEPT_BACKOFF_MS: u64 = 100;
 /// Maximum size of a PROXY protocol header, including its extensions.
 pub const PROXY_HEADER_BYTES_MAX: usize = 4 << 10;
 /// Polling interval while a PROXY protocol header is incomplete.
-pub const PROXY_HEADER_LOOK_MS: u64 = 5;
+pub const PROXY_HEADER_POLL_MS: u64 = 5;
 /// Maximum size of a configuration, certificate or key file.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 

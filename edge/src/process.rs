@@ -8,7 +8,7 @@ use rustix::{
 
 /// Raises the open file limit to its hard limit. Returns how many client connections fit after
 /// reserving `reserved_files` descriptors.
-pub fn connections_allowed(files_kept: u64) -> usize {
+pub fn connections_allowed(reserved_files: u64) -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: limit.maximum,
@@ -18,12 +18,14 @@ pub fn connections_allowed(files_kept: u64) -> usize {
         Ok(()) => limit.maximum,
         Err(_) => limit.current,
     };
-    files.map_or(usize::MAX, |files| connections_of(files, files_kept))
+    files.map_or(usize::MAX, |files| {
+        connections_within(files, reserved_files)
+    })
 }
 
-fn connections_of(files: u64, kept: u64) -> usize {
-    let left = files.saturating_sub(kept).max(files / 4);
-    usize::try_from(left).unwrap_or(usize::MAX)
+fn connections_within(files: u64, reserved: u64) -> usize {
+    let available = files.saturating_sub(reserved).max(files / 4);
+    usize::try_from(available).unwrap_or(usize::MAX)
 }
 
 /// Disables core dumps, and locks memory if `RLIMIT_MEMLOCK` is unlimited. With a finite limit,
@@ -32,11 +34,11 @@ pub fn harden() {
     if set_dumpable_behavior(DumpableBehavior::NotDumpable).is_err() {
         tracing::warn!("failed to disable core dumps");
     }
-    let none = Rlimit {
+    let zero = Rlimit {
         current: Some(0),
         maximum: Some(0),
     };
-    if setrlimit(Resource::Core, none).is_err() {
+    if setrlimit(Resource::Core, zero).is_err() {
         tracing::warn!("failed to set the core dump size limit to 0");
     }
     let unlimited = getrlimit(Resource::Memlock).current.is_none();
@@ -54,9 +56,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_store_keeps_its_files() {
-        assert_eq!(connections_of(1_024, 2_400), 256);
-        assert_eq!(connections_of(2_400 + 4_096, 2_400), 4_096);
-        assert!(connections_of(1 << 20, 2_400) > 1_000_000);
+    fn files_are_reserved_for_storage() {
+        assert_eq!(connections_within(1_024, 2_400), 256);
+        assert_eq!(connections_within(2_400 + 4_096, 2_400), 4_096);
+        assert!(connections_within(1 << 20, 2_400) > 1_000_000);
     }
 }

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debug_shows_everything_but_the_secret() {
+    fn debug_redacts_only_secrets() {
         let auth = v1::Auth {
             client_token: "hvs.canary".into(),
             accessor: "the-accessor".into(),
@@ -159,12 +159,12 @@ mod tests {
             tokens: vec!["hvs.canary".into()],
             ..Default::default()
         };
-        let shown = format!(
+        let output = format!(
             "{keep_alive:?} {watch:?} {auth:?} {init:?} {create:#?} {nested:?} {grant:?} {lease:?} {write:?} {read:?} {login:?}"
         );
-        assert!(!shown.contains("canary"), "{shown}");
-        assert!(!shown.contains("77"), "{shown}");
-        assert!(!shown.contains("99, 97, 110"), "{shown}");
-        assert!(shown.contains("the-accessor"), "{shown}");
+        assert!(!output.contains("canary"), "{output}");
+        assert!(!output.contains("77"), "{output}");
+        assert!(!output.contains("99, 97, 110"), "{output}");
+        assert!(output.contains("the-accessor"), "{output}");
     }
 }

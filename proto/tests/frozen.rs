@@ -87,7 +87,7 @@ fn chunk(part: Part) -> SnapshotChunk {
 }
 
 #[test]
-fn the_log() {
+fn log_encoding_is_stable() {
     let vote = Vote {
         term: 3,
         node_id: 2,
@@ -114,7 +114,7 @@ fn the_log() {
 }
 
 #[test]
-fn the_state() {
+fn state_encoding_is_stable() {
     let applied = Applied {
         format: 1,
         log_id: log_id(),
@@ -138,7 +138,7 @@ fn the_state() {
 }
 
 #[test]
-fn the_node() {
+fn node_identity_encoding_is_stable() {
     let identity = Identity {
         format: 1,
         cluster_id: Bytes::from_static(&[7; 16]),
@@ -152,7 +152,7 @@ fn the_node() {
 }
 
 #[test]
-fn snapshots() {
+fn snapshot_encoding_is_stable() {
     let header = SnapshotHeader {
         format: 1,
         cluster_id: Bytes::from_static(&[7; 16]),

@@ -19,10 +19,10 @@ const PACKAGE: &str = ".tenure.v1.";
 type Comments = BTreeMap<Vec<i32>, String>;
 
 #[test]
-fn the_reference_is_what_the_contract_says() {
+fn api_reference_matches_proto_files() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folder = root.join("tenure/v1");
-    let mut names: Vec<_> = fs::read_dir(&folder)
+    let directory = root.join("tenure/v1");
+    let mut names: Vec<_> = fs::read_dir(&directory)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .filter(|name| name.ends_with(".proto"))
@@ -35,10 +35,10 @@ fn the_reference_is_what_the_contract_says() {
         .collect();
     assert_eq!(files.len(), names.len());
 
-    let homes = homes(&files);
+    let type_pages = pages_by_type(&files);
     let mut pages = BTreeMap::from([("README.md".to_owned(), index(&files))]);
     for file in &files {
-        pages.insert(format!("{}.md", stem(file)), page(file, &homes));
+        pages.insert(format!("{}.md", stem(file)), page(file, &type_pages));
     }
     let docs = root.join("../docs/api");
     if env::var_os(WRITE).is_some() {
@@ -47,32 +47,32 @@ fn the_reference_is_what_the_contract_says() {
             fs::write(docs.join(name), text).unwrap();
         }
     }
-    let mut kept: Vec<_> = fs::read_dir(&docs)
+    let mut existing: Vec<_> = fs::read_dir(&docs)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
-    kept.sort();
-    assert_eq!(kept, pages.keys().cloned().collect::<Vec<_>>());
+    existing.sort();
+    assert_eq!(existing, pages.keys().cloned().collect::<Vec<_>>());
     for (name, text) in &pages {
-        let kept = fs::read_to_string(docs.join(name)).unwrap();
+        let existing = fs::read_to_string(docs.join(name)).unwrap();
         assert!(
-            kept == *text,
+            existing == *text,
             "docs/api/{name} is out of date: run `make docs`"
         );
     }
 }
 
 /// Maps each message and enum to the page that documents it.
-fn homes(files: &[&FileDescriptorProto]) -> BTreeMap<String, String> {
-    let mut homes = BTreeMap::new();
+fn pages_by_type(files: &[&FileDescriptorProto]) -> BTreeMap<String, String> {
+    let mut type_pages = BTreeMap::new();
     for file in files {
         let messages = file.message_type.iter().map(DescriptorProto::name);
         let enums = file.enum_type.iter().map(EnumDescriptorProto::name);
         for name in messages.chain(enums) {
-            homes.insert(name.to_owned(), stem(file).to_owned());
+            type_pages.insert(name.to_owned(), stem(file).to_owned());
         }
     }
-    homes
+    type_pages
 }
 
 fn stem(file: &FileDescriptorProto) -> &str {
@@ -92,7 +92,7 @@ fn comments(file: &FileDescriptorProto) -> Comments {
 }
 
 /// Returns the comment above `syntax` as Markdown. Indented lines become a code block.
-fn about(file: &FileDescriptorProto) -> String {
+fn file_overview(file: &FileDescriptorProto) -> String {
     let locations = file.source_code_info.iter().flat_map(|info| &info.location);
     let above = locations.filter(|location| location.path == [12]);
     let text: String = above
@@ -121,24 +121,24 @@ fn index(files: &[&FileDescriptorProto]) -> String {
             .map(|service| format!("`{}`", service.name()))
             .collect();
         let (stem, services) = (stem(file), services.join(", "));
-        let about = about(file)
+        let description = file_overview(file)
             .split("\n\n")
             .next()
             .unwrap_or_default()
             .replace('\n', " ");
-        writeln!(out, "| [{stem}]({stem}.md) | {services} | {about} |").unwrap();
+        writeln!(out, "| [{stem}]({stem}.md) | {services} | {description} |").unwrap();
     }
     out
 }
 
-fn page(file: &FileDescriptorProto, homes: &BTreeMap<String, String>) -> String {
+fn page(file: &FileDescriptorProto, type_pages: &BTreeMap<String, String>) -> String {
     let comments = comments(file);
-    let mut out = format!("# {}\n\n{}\n", file.name(), about(file));
+    let mut out = format!("# {}\n\n{}\n", file.name(), file_overview(file));
     for (index, service) in (0..).zip(&file.service) {
-        render_service(&mut out, service, &[6, index], &comments, homes);
+        render_service(&mut out, service, &[6, index], &comments, type_pages);
     }
     for (index, message) in (0..).zip(&file.message_type) {
-        render_message(&mut out, message, "", &[4, index], &comments, homes);
+        render_message(&mut out, message, "", &[4, index], &comments, type_pages);
     }
     for (index, item) in (0..).zip(&file.enum_type) {
         render_enum(&mut out, item, &[5, index], &comments);
@@ -150,10 +150,10 @@ fn comment<'a>(comments: &'a Comments, path: &[i32]) -> &'a str {
     comments.get(path).map_or("", String::as_str)
 }
 
-fn heading(out: &mut String, name: &str, about: &str) {
+fn heading(out: &mut String, name: &str, description: &str) {
     writeln!(out, "\n## {name}\n").unwrap();
-    if !about.is_empty() {
-        writeln!(out, "{about}\n").unwrap();
+    if !description.is_empty() {
+        writeln!(out, "{description}\n").unwrap();
     }
 }
 
@@ -162,13 +162,13 @@ fn render_service(
     service: &ServiceDescriptorProto,
     path: &[i32],
     comments: &Comments,
-    homes: &BTreeMap<String, String>,
+    type_pages: &BTreeMap<String, String>,
 ) {
     heading(out, service.name(), comment(comments, path));
     out.push_str("| Method | Request | Response | Description |\n|---|---|---|---|\n");
     for (index, method) in (0..).zip(&service.method) {
         let stream = |yes, name| {
-            let link = linked(name, homes);
+            let link = type_link(name, type_pages);
             if yes {
                 format!("stream of {link}")
             } else {
@@ -188,10 +188,10 @@ fn render_service(
 fn render_message(
     out: &mut String,
     message: &DescriptorProto,
-    within: &str,
+    name_prefix: &str,
     path: &[i32],
     comments: &Comments,
-    homes: &BTreeMap<String, String>,
+    type_pages: &BTreeMap<String, String>,
 ) {
     let entry = |message: &DescriptorProto| {
         message
@@ -199,7 +199,7 @@ fn render_message(
             .as_ref()
             .is_some_and(|options| options.map_entry())
     };
-    let name = format!("{within}{}", message.name());
+    let name = format!("{name_prefix}{}", message.name());
     heading(out, &name, comment(comments, path));
     if message.field.is_empty() {
         out.push_str("No fields.\n");
@@ -212,15 +212,20 @@ fn render_message(
         });
         let kind = match map {
             Some(map) => {
-                let of = |index: usize| map.field.get(index).map(|field| scalar(field, homes));
-                format!("map of {} to {}", of(0).unwrap(), of(1).unwrap())
+                let entry_type =
+                    |index: usize| map.field.get(index).map(|field| scalar(field, type_pages));
+                format!(
+                    "map of {} to {}",
+                    entry_type(0).unwrap(),
+                    entry_type(1).unwrap()
+                )
             }
-            None => kind(field, message, homes),
+            None => field_type(field, message, type_pages),
         };
-        let about = cell(comment(comments, &[path, &[2, index]].concat()));
+        let description = cell(comment(comments, &[path, &[2, index]].concat()));
         writeln!(
             out,
-            "| `{}` = {} | {kind} | {about} |",
+            "| `{}` = {} | {kind} | {description} |",
             field.name(),
             field.number()
         )
@@ -228,8 +233,8 @@ fn render_message(
     }
     for (index, nested) in (0..).zip(&message.nested_type) {
         if !entry(nested) {
-            let (within, path) = (format!("{name}."), [path, &[3, index]].concat());
-            render_message(out, nested, &within, &path, comments, homes);
+            let (name_prefix, path) = (format!("{name}."), [path, &[3, index]].concat());
+            render_message(out, nested, &name_prefix, &path, comments, type_pages);
         }
     }
     for (index, item) in (0..).zip(&message.enum_type) {
@@ -241,18 +246,24 @@ fn render_enum(out: &mut String, item: &EnumDescriptorProto, path: &[i32], comme
     heading(out, item.name(), comment(comments, path));
     out.push_str("| Value | Description |\n|---|---|\n");
     for (index, value) in (0..).zip(&item.value) {
-        let about = cell(comment(comments, &[path, &[2, index]].concat()));
-        writeln!(out, "| `{}` = {} | {about} |", value.name(), value.number()).unwrap();
+        let description = cell(comment(comments, &[path, &[2, index]].concat()));
+        writeln!(
+            out,
+            "| `{}` = {} | {description} |",
+            value.name(),
+            value.number()
+        )
+        .unwrap();
     }
 }
 
 /// Returns a field's type, including whether it is repeated, optional or part of a oneof.
-fn kind(
+fn field_type(
     field: &FieldDescriptorProto,
     message: &DescriptorProto,
-    homes: &BTreeMap<String, String>,
+    type_pages: &BTreeMap<String, String>,
 ) -> String {
-    let scalar = scalar(field, homes);
+    let scalar = scalar(field, type_pages);
     if field.label() == Label::Repeated {
         return format!("repeated {scalar}");
     }
@@ -267,9 +278,9 @@ fn kind(
     }
 }
 
-fn scalar(field: &FieldDescriptorProto, homes: &BTreeMap<String, String>) -> String {
+fn scalar(field: &FieldDescriptorProto, type_pages: &BTreeMap<String, String>) -> String {
     match field.r#type() {
-        Type::Message | Type::Enum => linked(field.type_name(), homes),
+        Type::Message | Type::Enum => type_link(field.type_name(), type_pages),
         simple => simple
             .as_str_name()
             .trim_start_matches("TYPE_")
@@ -277,14 +288,14 @@ fn scalar(field: &FieldDescriptorProto, homes: &BTreeMap<String, String>) -> Str
     }
 }
 
-fn linked(full: &str, homes: &BTreeMap<String, String>) -> String {
+fn type_link(full: &str, type_pages: &BTreeMap<String, String>) -> String {
     let Some(name) = full.strip_prefix(PACKAGE) else {
         return format!("`{}`", full.trim_start_matches('.'));
     };
     let outer = name.split('.').next().unwrap_or(name);
-    match homes.get(outer) {
-        Some(home) => format!(
-            "[{name}]({home}.md#{})",
+    match type_pages.get(outer) {
+        Some(page_name) => format!(
+            "[{name}]({page_name}.md#{})",
             name.to_lowercase().replace('.', "")
         ),
         None => format!("`{name}`"),

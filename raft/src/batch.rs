@@ -77,7 +77,7 @@ pub(crate) struct SwapIn {
 
 /// The sequencer's reason for not committing a transaction.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum Rejection {
     /// The read set is stale. `changed` is the revision of the newest conflicting write, which may
     /// not be applied yet; a plan on an older state would conflict again. `staged` means that a
     /// restore's staged chunks changed, so planning again does not help.
@@ -86,7 +86,7 @@ pub(crate) enum Refusal {
     Other(SubmitError),
 }
 
-impl From<SubmitError> for Refusal {
+impl From<SubmitError> for Rejection {
     fn from(error: SubmitError) -> Self {
         Self::Other(error)
     }
@@ -117,13 +117,13 @@ impl ProposedCounts {
 }
 
 /// Counters shared by a node's successive sequencers.
-pub(crate) type Proposed = Arc<Mutex<ProposedCounts>>;
+pub(crate) type SharedProposedCounts = Arc<Mutex<ProposedCounts>>;
 
-pub(crate) fn lock(proposed: &Proposed) -> MutexGuard<'_, ProposedCounts> {
+pub(crate) fn lock(proposed: &SharedProposedCounts) -> MutexGuard<'_, ProposedCounts> {
     proposed.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-type Reply = oneshot::Sender<Result<Revision, Refusal>>;
+type Reply = oneshot::Sender<Result<Revision, Rejection>>;
 
 struct Proposal {
     txn: Txn,
@@ -151,7 +151,7 @@ impl Sequencer {
         leader: LeaderId,
         applied: Revision,
         clock: Arc<ClusterClock>,
-        proposed: Proposed,
+        proposed: SharedProposedCounts,
     ) -> Self {
         let (queue, proposals) = mpsc::channel(QUEUED_MAX);
         let sequencer = Self {
@@ -182,7 +182,7 @@ impl Sequencer {
     ///
     /// # Errors
     /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
-    pub(crate) async fn submit(&self, txn: Txn, deadline: Instant) -> Result<Revision, Refusal> {
+    pub(crate) async fn submit(&self, txn: Txn, deadline: Instant) -> Result<Revision, Rejection> {
         self.submit_with(txn, None, deadline).await
     }
 
@@ -195,12 +195,12 @@ impl Sequencer {
         txn: Txn,
         swap_in: Option<SwapIn>,
         deadline: Instant,
-    ) -> Result<Revision, Refusal> {
+    ) -> Result<Revision, Rejection> {
         let bytes = txn.size_bytes();
         if bytes > TRANSACTION_BYTES_MAX {
             return Err(SubmitError::TooLarge { bytes }.into());
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let proposal = Proposal {
             txn,
             swap_in,
@@ -215,7 +215,7 @@ impl Sequencer {
             }
         }
         // After a timeout, or if the task died, the entry may still be in flight.
-        match tokio::time::timeout_at(deadline, answer).await {
+        match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(SubmitError::MaybeApplied.into()),
         }
@@ -235,7 +235,7 @@ impl Sequencer {
 
     /// Resolves once proposing has stopped and every proposal is in Raft's queue. Until then, no
     /// other sequencer may start in the same term, or both would assign the same revision.
-    pub async fn quiet(&self) {
+    pub async fn quiesced(&self) {
         self.quiet.cancelled().await;
     }
 
@@ -251,7 +251,7 @@ impl Sequencer {
     }
 
     /// Resolves when the sequencer's task has exited.
-    pub async fn ended(&self) {
+    pub async fn stopped(&self) {
         self.done.cancelled().await;
     }
 }

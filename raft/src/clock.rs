@@ -102,9 +102,9 @@ enum Continuity {
     /// The process has just started. The state's time is only a lower bound.
     Unknown,
     /// No other node knows the time. Resume at this offset from the median, once there is one.
-    Resumes(i64),
+    Resuming(i64),
     /// Cluster time is known.
-    Runs,
+    Running,
 }
 
 impl Anchor {
@@ -172,13 +172,13 @@ impl ClusterClock {
     /// Adopts the current time reported by the active node, and marks cluster time as known.
     pub fn follow(&self, time_ms: u64) {
         self.anchor(time_ms);
-        self.lock().continuity = Continuity::Runs;
+        self.lock().continuity = Continuity::Running;
     }
 
     /// Returns whether cluster time is known. If not, there is only the state's time, and the whole
     /// cluster may have been down since.
     pub fn is_known(&self) -> bool {
-        self.lock().continuity == Continuity::Runs
+        self.lock().continuity == Continuity::Running
     }
 
     /// Notes that this node became leader. If it has seen no other leader since it started, the
@@ -187,7 +187,7 @@ impl ClusterClock {
     pub fn lead(&self, ahead_ms: i64) {
         let mut anchor = self.lock();
         if anchor.continuity == Continuity::Unknown {
-            anchor.continuity = Continuity::Resumes(ahead_ms);
+            anchor.continuity = Continuity::Resuming(ahead_ms);
         }
     }
 
@@ -202,18 +202,18 @@ impl ClusterClock {
             return;
         };
         let mut now = anchor.rebase(boot);
-        if let Continuity::Resumes(ahead_ms) = anchor.continuity {
+        if let Continuity::Resuming(ahead_ms) = anchor.continuity {
             let ahead_ms = match median > now {
                 true => ahead_ms.min(0),
                 false => ahead_ms,
             };
             now = now.max(median.saturating_add_signed(ahead_ms));
-            anchor.continuity = Continuity::Runs;
+            anchor.continuity = Continuity::Running;
         }
         anchor.rate = NORMAL;
         // A newly started process gets the time from the active node instead of jumping.
-        let runs = anchor.continuity == Continuity::Runs;
-        let is_far = runs && median > now.saturating_add(NEAR_MS);
+        let running = anchor.continuity == Continuity::Running;
+        let is_far = running && median > now.saturating_add(NEAR_MS);
         let far_since = anchor.far_since.filter(|_| is_far).unwrap_or(boot);
         anchor.far_since = is_far.then_some(far_since);
         if is_far {
@@ -227,7 +227,7 @@ impl ClusterClock {
             anchor.rate = SLOW;
         }
         anchor.base_ms = now;
-        if runs {
+        if running {
             anchor.ahead_ms = difference(now, median);
         }
         anchor.skew_ms = difference(wall, median);
@@ -276,12 +276,12 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Fake {
+    struct FakeClock {
         wall: AtomicU64,
         boot: AtomicU64,
     }
 
-    impl WallClock for Arc<Fake> {
+    impl WallClock for Arc<FakeClock> {
         fn wall_ms(&self) -> u64 {
             self.wall.load(Ordering::Relaxed)
         }
@@ -294,15 +294,15 @@ mod tests {
     const T: u64 = 1_800_000_000_000;
 
     /// Returns a clock whose cluster time is known.
-    fn clock() -> (Arc<Fake>, ClusterClock) {
+    fn clock() -> (Arc<FakeClock>, ClusterClock) {
         let (fake, clock) = started();
         clock.follow(T);
         (fake, clock)
     }
 
     /// Returns the clock of a newly started process.
-    fn started() -> (Arc<Fake>, ClusterClock) {
-        let fake = Arc::new(Fake::default());
+    fn started() -> (Arc<FakeClock>, ClusterClock) {
+        let fake = Arc::new(FakeClock::default());
         fake.wall.store(T, Ordering::Relaxed);
         let clock = ClusterClock::new(Arc::new(Arc::clone(&fake)), T);
         (fake, clock)
@@ -310,7 +310,7 @@ mod tests {
 
     /// Advances time by `ms`, with three wall clocks `ahead_ms` ahead of true time, which starts at
     /// `T`.
-    fn pass(fake: &Fake, clock: &ClusterClock, ms: u64, ahead_ms: i64) {
+    fn advance(fake: &FakeClock, clock: &ClusterClock, ms: u64, ahead_ms: i64) {
         for step in 0..ms.div_ceil(500) {
             let passed = 500.min(ms - step * 500);
             let boot = fake.boot.fetch_add(passed, Ordering::Relaxed) + passed;
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn one_clock_a_day_ahead_moves_nothing() {
+    fn one_skewed_clock_has_no_effect() {
         let (fake, clock) = clock();
         clock.observe(&[T + DAY, T, T], 3);
         assert_eq!(clock.now_ms(), T);
@@ -331,36 +331,36 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_far_ahead_is_followed_once_it_lasts() {
+    fn jumps_when_majority_stays_far_ahead() {
         const HOUR: i64 = 3_600_000;
         let (fake, clock) = clock();
         // Wrong for two seconds, then for just under the threshold: no jump.
         for wrong_ms in [2_000, STEP_AFTER_MS - 1_000] {
-            pass(&fake, &clock, wrong_ms, HOUR);
-            pass(&fake, &clock, 1_000, 0);
+            advance(&fake, &clock, wrong_ms, HOUR);
+            advance(&fake, &clock, 1_000, 0);
             let now = T + fake.boot.load(Ordering::Relaxed);
             assert!(clock.now_ms().abs_diff(now) <= TOLERANCE_MS);
         }
-        pass(&fake, &clock, STEP_AFTER_MS + 1_000, HOUR);
+        advance(&fake, &clock, STEP_AFTER_MS + 1_000, HOUR);
         let wall = T + fake.boot.load(Ordering::Relaxed) + HOUR as u64;
         assert!(clock.now_ms().abs_diff(wall) <= TOLERANCE_MS);
     }
 
     #[test]
-    fn ahead_of_the_clocks_it_goes_on_a_little_slower() {
+    fn slows_down_when_ahead_of_wall_clocks() {
         for ahead in [500, 5_000, 3_600_000, DAY as i64, 3_650 * DAY as i64] {
             let (fake, clock) = clock();
-            pass(&fake, &clock, 1, -ahead);
+            advance(&fake, &clock, 1, -ahead);
             let from = clock.now_ms();
-            pass(&fake, &clock, 5_000, -ahead);
-            let lived = clock.now_ms() - from;
-            assert!((4_740..=5_000).contains(&lived), "{lived} ms of 5,000");
+            advance(&fake, &clock, 5_000, -ahead);
+            let elapsed = clock.now_ms() - from;
+            assert!((4_740..=5_000).contains(&elapsed), "{elapsed} ms of 5,000");
             assert!(clock.ahead_ms() > 0 && clock.ahead_ms() <= ahead);
         }
     }
 
     #[test]
-    fn what_all_nodes_slept_through_is_counted() {
+    fn full_outage_is_counted() {
         for ahead in [0, 3_600_000, -3_600_000] {
             let (fake, clock) = started();
             // Ten minutes after the last entry, by clocks that are as wrong as they were.
@@ -392,7 +392,7 @@ mod tests {
     /// Each case lists, in minutes: cluster time's offset from the wall clocks, the forward
     /// adjustment during the outage, the outage's length, and the expected advance of cluster time.
     #[test]
-    fn clocks_that_are_set_while_no_node_runs() {
+    fn clock_adjustments_during_full_outage() {
         const MINUTE: i64 = 60_000;
         let cases = [
             // No adjustment. If the clocks are wrong, cluster time is equally wrong.
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_it_only_advances() {
+    fn no_correction_without_majority() {
         let (fake, clock) = clock();
         clock.observe(&[T + DAY], 3);
         fake.boot.store(500, Ordering::Relaxed);
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn near_differences_are_made_up_slowly() {
+    fn small_differences_are_slewed() {
         let (fake, clock) = clock();
         clock.observe(&[T + 500; 3], 3);
         fake.boot.store(1_000, Ordering::Relaxed);
@@ -454,7 +454,7 @@ mod tests {
         /// Cluster time never stops or moves backwards. Whatever the wall clocks report, it tracks
         /// real elapsed time, unless a majority stays far ahead.
         #[test]
-        fn a_life_lasts_about_as_long_by_any_good_clock(
+        fn cluster_time_tracks_elapsed_time(
             steps in prop::collection::vec((0u64..3_000, prop::collection::vec(0u64..2 * DAY, 0..5)), 1..40),
         ) {
             let (fake, clock) = clock();

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_is_refused() {
+    fn invalid_input_is_rejected() {
         assert!(matches!(
             decode_entry(Bytes::from_static(b"\xff\xff\xff")),
             Err(CodecError::Undecodable { .. })

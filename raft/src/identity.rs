@@ -157,7 +157,7 @@ impl NodeKey {
             return Err("no certificate found".into());
         };
         let public_key =
-            tls::public_key_of(leaf).map_err(|e| format!("invalid certificate: {e}"))?;
+            tls::certificate_public_key(leaf).map_err(|e| format!("invalid certificate: {e}"))?;
         let certified = CertifiedKey::new(chain, parse_key(key_pem)?);
         certified
             .keys_match()
@@ -287,9 +287,9 @@ fn read_private(path: &Path) -> Result<Option<Zeroizing<String>>, IdentityError>
 /// renames it, and syncs the directory.
 fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> Result<(), IdentityError> {
     let path = dir.join(name);
-    let aside = dir.join(format!(".{name}.new"));
+    let temporary = dir.join(format!(".{name}.new"));
     let write = || -> io::Result<()> {
-        match fs::remove_file(&aside) {
+        match fs::remove_file(&temporary) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
             _ => {}
         }
@@ -297,11 +297,11 @@ fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> Result<(), Identi
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(&aside)?;
+            .open(&temporary)?;
         file.write_all(content)?;
         file.sync_all()?;
         fail::fail_point!("identity::before_rename");
-        fs::rename(&aside, &path)?;
+        fs::rename(&temporary, &path)?;
         File::open(dir)?.sync_all()
     };
     write().map_err(|e| IdentityError::io(&path, e))
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_made_once_and_only_its_owner_reads_it() {
+    fn key_is_generated_once_with_private_mode() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let first = NodeKey::load_or_create(&data).unwrap();
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_key_is_named_and_never_shown() {
+    fn damaged_key_error_names_file_but_not_content() {
         let dir = tempfile::tempdir().unwrap();
         NodeKey::load_or_create(dir.path()).unwrap();
         let path = dir.path().join(KEY_FILE);
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_of_another_key_is_refused() {
+    fn mismatched_certificate_is_rejected() {
         let a = tempfile::tempdir().unwrap();
         let b = tempfile::tempdir().unwrap();
         NodeKey::load_or_create(a.path()).unwrap();
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_or_newer_identity_is_refused() {
+    fn damaged_or_newer_identity_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(IDENTITY_FILE);
         fs::write(&path, b"\xff\xff\xff").unwrap();

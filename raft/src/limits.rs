@@ -51,9 +51,9 @@ pub const PEER_HANDSHAKE_TIMEOUT_MS: u64 = 3_000;
 /// that has sent nothing is evicted, so idle clients cannot lock out a member.
 pub const PEER_HANDSHAKES_MAX: usize = 1_024;
 /// Maximum connections from non-member keys. At the limit, the oldest is evicted.
-pub const PEER_STRANGER_CONNECTIONS_MAX: usize = 128;
+pub const PEER_NON_MEMBER_CONNECTIONS_MAX: usize = 128;
 /// A connection is closed if its key is still not in the membership after this long.
-pub const PEER_STRANGER_AGE_MS: u64 = 60_000;
+pub const PEER_NON_MEMBER_AGE_MS: u64 = 60_000;
 /// Maximum connections per member. A member uses four, and a few more while it reconnects.
 pub const PEER_MEMBER_CONNECTIONS_MAX: usize = 32;
 /// Maximum concurrent streams on one peer connection.
@@ -79,7 +79,7 @@ pub const JOIN_CALLS_MAX: usize = 64;
 /// Maximum size of a join request.
 pub const JOIN_MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Minimum interval between membership queries triggered by calls from unknown keys.
-pub const MEMBERSHIP_ASK_INTERVAL_MS: u64 = 1_000;
+pub const MEMBERSHIP_QUERY_INTERVAL_MS: u64 = 1_000;
 /// Minimum time that an append stream waits for a response while its follower receives no bytes.
 /// Heartbeats use another connection and have their own timeout.
 pub const APPEND_STALL_MS: u64 = 2_500;
@@ -113,7 +113,7 @@ pub const BACKUP_IDLE_MS: u64 = 60_000;
 /// Read-ahead per SST file during a backup.
 pub const BACKUP_READ_AHEAD_BYTES: usize = 32 << 10;
 /// Size of one staged restore chunk. Each chunk is a separate transaction.
-pub const RESTORE_PIECE_BYTES: usize = 1 << 20;
+pub const RESTORE_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum size of a backup to restore.
 pub const RESTORE_BYTES_MAX: u64 = 256 << 30;
 /// Disk space that must remain free in addition to what a restore needs.

@@ -136,11 +136,11 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
     let mut bytes = [0; SLOT_BYTES];
     bytes[..4].copy_from_slice(&MAGIC);
     bytes[4..8].copy_from_slice(&MARKER_FORMAT.to_be_bytes());
-    for (place, number) in [sequence, index, term, vote_term, vote_node]
+    for (position, number) in [sequence, index, term, vote_term, vote_node]
         .into_iter()
         .enumerate()
     {
-        let start = 8 + place * 8;
+        let start = 8 + position * 8;
         bytes[start..start + 8].copy_from_slice(&number.to_be_bytes());
     }
     bytes[48] = flags;
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_was_last_set() {
+    fn reopen_returns_last_mark() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("marker");
         let mut marker = Marker::create(&path).unwrap();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_in_both_slots_is_refused() {
+    fn damage_in_both_slots_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("marker");
         let marker = Marker::create(&path).unwrap();

@@ -54,9 +54,9 @@ pub enum ReadError {
 }
 
 /// Converts a failure to open a view into a read error.
-pub(crate) fn unreadable(error: StateError) -> ReadError {
+pub(crate) fn to_read_error(error: StateError) -> ReadError {
     match error {
-        StateError::View(ViewError::GenerationEnded) => ReadError::Replacing,
+        StateError::View(ViewError::GenerationReplaced) => ReadError::Replacing,
         other => ReadError::State(other.to_string()),
     }
 }
@@ -105,9 +105,9 @@ impl Rounds {
     }
 
     async fn wait(&self, deadline: Instant) -> Result<ReadPoint, ReadError> {
-        let (waiter, answer) = oneshot::channel();
+        let (waiter, response) = oneshot::channel();
         self.0.send(waiter).map_err(|_| ReadError::NoLeader)?;
-        match timeout_at(deadline, answer).await {
+        match timeout_at(deadline, response).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(ReadError::NoLeader),
             Err(_) => Err(ReadError::Expired),
@@ -134,7 +134,7 @@ impl Reads {
         timing: Timing,
     ) -> Self {
         let rounds = |consistency| {
-            let confirm = Confirm {
+            let confirm = ReadConfirmer {
                 raft: raft.clone(),
                 clock: Arc::clone(&clock),
                 peers: peers.clone(),
@@ -144,7 +144,7 @@ impl Reads {
             };
             Rounds::start(move || {
                 let confirm = confirm.clone();
-                async move { confirm.anywhere().await }
+                async move { confirm.read_point().await }
             })
         };
         let (lease, quorum) = (rounds(Consistency::Lease), rounds(Consistency::Quorum));
@@ -181,7 +181,7 @@ impl Reads {
                 .map_err(|_| ReadError::Expired)?
                 .map_err(|_| ReadError::NoLeader)?;
         }
-        let view = self.state.view().map_err(unreadable)?;
+        let view = self.state.view().map_err(to_read_error)?;
         let time_ms = self.clock.now_ms().max(point.time_ms).max(view.time_ms());
         Ok((view, time_ms))
     }
@@ -189,7 +189,7 @@ impl Reads {
 
 /// Confirms read points, locally on the leader or through a ReadIndex request.
 #[derive(Clone)]
-pub struct Confirm {
+pub struct ReadConfirmer {
     /// This node's Raft handle.
     pub raft: Raft<TypeConfig, StateMachine>,
     /// The cluster clock.
@@ -211,7 +211,7 @@ pub struct SuspendWatch(Mutex<Option<(Duration, Instant)>>);
 
 impl SuspendWatch {
     /// Returns whether the machine may have been suspended within the last `lease`.
-    fn slept_within(&self, lease: Duration) -> bool {
+    fn suspended_within(&self, lease: Duration) -> bool {
         let (total, now) = (suspended(), Instant::now());
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &mut *seen {
@@ -226,31 +226,31 @@ impl SuspendWatch {
 /// The two clocks are read one after the other, so smaller differences are noise.
 const SUSPEND_NOISE: Duration = Duration::from_millis(5);
 
-impl Confirm {
-    async fn anywhere(&self) -> Result<ReadPoint, ReadError> {
+impl ReadConfirmer {
+    async fn read_point(&self) -> Result<ReadPoint, ReadError> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
             None => Err(ReadError::NoLeader),
             Some(id) if id == *self.raft.node_id() => self.as_leader().await,
-            Some(id) => self.ask(id).await,
+            Some(id) => self.request_read_index(id).await,
         }
     }
 
-    async fn ask(&self, leader: u64) -> Result<ReadPoint, ReadError> {
+    async fn request_read_index(&self, leader: u64) -> Result<ReadPoint, ReadError> {
         let request = tenure_proto::internal::ReadIndexRequest {};
         let mut client = self
             .peers
             .raft_client(leader)
             .map_err(|_| ReadError::NoLeader)?;
-        let asked = tokio::time::timeout(self.wait(), client.read_index(request)).await;
-        match asked {
-            Ok(Ok(answer)) => {
-                let answer = answer.into_inner();
-                if let Some(time_ms) = answer.time_ms {
+        let result = tokio::time::timeout(self.wait(), client.read_index(request)).await;
+        match result {
+            Ok(Ok(response)) => {
+                let response = response.into_inner();
+                if let Some(time_ms) = response.time_ms {
                     self.clock.follow(time_ms);
                 }
                 Ok(ReadPoint {
-                    index: answer.index,
+                    index: response.index,
                     time_ms: self.clock.now_ms(),
                 })
             }
@@ -272,7 +272,9 @@ impl Confirm {
         {
             let point = self.confirm(lease_read(lease, self.wait())).await?;
             // The acknowledgement that was used may have come with a shorter promise.
-            if self.read_lease() >= Some(lease) && !self.suspend.slept_within(self.timing.lease()) {
+            if self.read_lease() >= Some(lease)
+                && !self.suspend.suspended_within(self.timing.lease())
+            {
                 return Ok(point);
             }
         }

@@ -50,7 +50,7 @@ pub enum RecoverError {
     NotMember,
     /// The node is already the only member.
     #[error("this node is already the only member of its cluster: start it normally")]
-    Alone,
+    AlreadySoleMember,
     /// Reading the identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -121,7 +121,7 @@ impl Survivor {
             return Err(RecoverError::NotMember);
         }
         if members.len() == 1 {
-            return Err(RecoverError::Alone);
+            return Err(RecoverError::AlreadySoleMember);
         }
         let last = log.get_log_state().await?.last_log_id.ok_or_else(no_node)?;
         let mut reader = log.get_log_reader().await;
@@ -176,7 +176,7 @@ impl Survivor {
     ///
     /// # Errors
     /// Fails on a disk error. The recovery can be retried.
-    pub async fn make_alone(mut self, marks: Vec<Op>) -> Result<(), RecoverError> {
+    pub async fn make_sole_member(mut self, marks: Vec<Op>) -> Result<(), RecoverError> {
         let own = self.identity.node_id;
         let voted = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
         let term = self.last_term().max(voted) + 1;

@@ -59,8 +59,8 @@ impl Resolver {
         let ranges = ranges.map(|(start, end)| self.range_changed(revision, start, end));
         let cleared = self.cleared(revision, reads);
         // Evicted writes may have touched any key.
-        let forgotten = Some(self.floor);
-        let newest = keys.chain(ranges).flatten().chain(cleared).chain(forgotten);
+        let evicted = Some(self.floor);
+        let newest = keys.chain(ranges).flatten().chain(cleared).chain(evicted);
         newest.max().filter(|newest| *newest > revision)
     }
 
@@ -111,10 +111,10 @@ impl Resolver {
                 }
             }
         }
-        self.forget();
+        self.evict();
     }
 
-    fn forget(&mut self) {
+    fn evict(&mut self) {
         while self.order.len() > self.window_max {
             if let Some((revision, key)) = self.order.pop_front() {
                 if self.last_write.get(&key) == Some(&revision) {
@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    fn holds(resolver: &Resolver, revision: Revision, reads: &ReadSet) -> bool {
+    fn is_unchanged(resolver: &Resolver, revision: Revision, reads: &ReadSet) -> bool {
         resolver.changed(revision, reads).is_none()
     }
 
@@ -164,11 +164,11 @@ mod tests {
     fn a_write_after_the_read_conflicts_and_one_before_does_not() {
         let mut resolver = Resolver::new(10);
         resolver.record(11, &[put(1)]);
-        assert!(!holds(&resolver, 10, &reads(&[1], &[])));
-        assert!(holds(&resolver, 11, &reads(&[1], &[])));
-        assert!(holds(&resolver, 10, &reads(&[2], &[])));
-        assert!(!holds(&resolver, 10, &reads(&[], &[(0, 2)])));
-        assert!(holds(&resolver, 10, &reads(&[], &[(2, 9)])));
+        assert!(!is_unchanged(&resolver, 10, &reads(&[1], &[])));
+        assert!(is_unchanged(&resolver, 11, &reads(&[1], &[])));
+        assert!(is_unchanged(&resolver, 10, &reads(&[2], &[])));
+        assert!(!is_unchanged(&resolver, 10, &reads(&[], &[(0, 2)])));
+        assert!(is_unchanged(&resolver, 10, &reads(&[], &[(2, 9)])));
         resolver.record(12, &[put(5)]);
         assert_eq!(resolver.changed(10, &reads(&[1, 5], &[])), Some(12));
         assert_eq!(resolver.changed(10, &reads(&[5], &[(0, 2)])), Some(12));
@@ -178,11 +178,11 @@ mod tests {
     fn a_range_delete_conflicts_with_keys_and_ranges_inside() {
         let mut resolver = Resolver::new(0);
         resolver.record(1, &[Op::DeleteRange(key(3), key(6))]);
-        assert!(!holds(&resolver, 0, &reads(&[3], &[])));
-        assert!(holds(&resolver, 0, &reads(&[6], &[])));
-        assert!(!holds(&resolver, 0, &reads(&[], &[(5, 9)])));
-        assert!(holds(&resolver, 0, &reads(&[], &[(6, 9)])));
-        assert!(holds(&resolver, 1, &reads(&[3], &[(0, 9)])));
+        assert!(!is_unchanged(&resolver, 0, &reads(&[3], &[])));
+        assert!(is_unchanged(&resolver, 0, &reads(&[6], &[])));
+        assert!(!is_unchanged(&resolver, 0, &reads(&[], &[(5, 9)])));
+        assert!(is_unchanged(&resolver, 0, &reads(&[], &[(6, 9)])));
+        assert!(is_unchanged(&resolver, 1, &reads(&[3], &[(0, 9)])));
     }
 
     #[test]
@@ -191,10 +191,10 @@ mod tests {
         for revision in 6..20 {
             resolver.record(revision, &[put(revision as u8)]);
         }
-        assert!(holds(&resolver, 0, &ReadSet::default()));
-        assert!(!holds(&resolver, 4, &reads(&[200], &[])));
-        assert!(!holds(&resolver, 10, &reads(&[200], &[])));
-        assert!(holds(&resolver, 18, &reads(&[200], &[])));
+        assert!(is_unchanged(&resolver, 0, &ReadSet::default()));
+        assert!(!is_unchanged(&resolver, 4, &reads(&[200], &[])));
+        assert!(!is_unchanged(&resolver, 10, &reads(&[200], &[])));
+        assert!(is_unchanged(&resolver, 18, &reads(&[200], &[])));
         assert!(resolver.last_write.len() <= 2);
     }
 
@@ -202,7 +202,7 @@ mod tests {
         /// Compares against the full history. No changed read is accepted, whatever was evicted.
         /// Until something is evicted, the newest change is reported exactly.
         #[test]
-        fn never_passes_a_changed_read(
+        fn never_accepts_a_changed_read(
             writes in prop::collection::vec((0u8..20, 0u8..20, any::<bool>()), 1..60),
             at in 0u64..60,
             keys in prop::collection::vec(0u8..20, 0..4),

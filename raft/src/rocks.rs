@@ -112,7 +112,7 @@ pub fn state_write() -> WriteOptions {
 }
 
 /// Like [`state_write`], but waits during a write stall. For threads that may block.
-pub fn state_write_waiting() -> WriteOptions {
+pub fn state_write_blocking() -> WriteOptions {
     let mut write = WriteOptions::default();
     write.disable_wal(true);
     write

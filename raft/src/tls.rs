@@ -69,10 +69,10 @@ impl fmt::Debug for OperatorCertificate {
 pub enum TlsError {
     /// The configured CA certificate is invalid.
     #[error("invalid CA certificate for the peer port: {0}")]
-    Authority(String),
+    InvalidCa(String),
     /// A CA is configured, but this node has no certificate.
     #[error("a CA for the peer port requires a peer certificate and key signed by it")]
-    AuthorityWithoutCertificate,
+    CaWithoutCertificate,
     /// rustls rejected the configuration.
     #[error("failed to set up TLS: {0}")]
     Setup(#[from] TlsFailure),
@@ -101,22 +101,22 @@ impl Pin {
 
 #[derive(Debug, Error)]
 #[error("the peer's key does not match the pinned key")]
-struct OtherKey;
+struct KeyMismatch;
 
 /// Makes a key mismatch readable. rustls would print the verifier's error in its `Debug` form.
-pub(crate) fn explain(error: io::Error) -> io::Error {
-    let other_key = error
+pub(crate) fn explain_handshake_error(error: io::Error) -> io::Error {
+    let key_mismatch = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<TlsFailure>())
         .is_some_and(|failure| {
             matches!(
                 failure,
-                TlsFailure::InvalidCertificate(CertificateError::Other(OtherError(verdict)))
-                    if verdict.is::<OtherKey>()
+                TlsFailure::InvalidCertificate(CertificateError::Other(OtherError(cause)))
+                    if cause.is::<KeyMismatch>()
             )
         });
-    if other_key {
-        io::Error::new(io::ErrorKind::PermissionDenied, OtherKey)
+    if key_mismatch {
+        io::Error::new(io::ErrorKind::PermissionDenied, KeyMismatch)
     } else {
         error
     }
@@ -143,7 +143,9 @@ pub fn fingerprint_hex(public_key: &[u8]) -> String {
 }
 
 /// Returns a certificate's DER SubjectPublicKeyInfo.
-pub(crate) fn public_key_of(certificate: &CertificateDer<'_>) -> Result<Bytes, TlsFailure> {
+pub(crate) fn certificate_public_key(
+    certificate: &CertificateDer<'_>,
+) -> Result<Bytes, TlsFailure> {
     let parsed = ParsedCertificate::try_from(certificate)?;
     Ok(Bytes::copy_from_slice(
         parsed.subject_public_key_info().as_ref(),
@@ -163,13 +165,13 @@ impl TlsContext {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let roots = match &options.ca_pem {
             Some(_) if options.certificate.is_none() => {
-                return Err(TlsError::AuthorityWithoutCertificate);
+                return Err(TlsError::CaWithoutCertificate);
             }
             Some(pem) => Some(Arc::new(parse_roots(pem)?)),
             None => None,
         };
         let identity = Arc::new(SingleCertAndKey::from(key.certified()));
-        let verifier = Arc::new(AnyKeyClient::new(roots.clone(), provider.clone())?);
+        let verifier = Arc::new(AnyKeyVerifier::new(roots.clone(), provider.clone())?);
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier)
@@ -191,7 +193,7 @@ impl TlsContext {
     }
 
     pub(crate) fn client(&self, pin: Pin) -> Result<Arc<ClientConfig>, TlsFailure> {
-        let verifier = PinnedServer {
+        let verifier = PinnedKeyVerifier {
             pin,
             roots: self.roots.clone(),
             algorithms: self.provider.signature_verification_algorithms,
@@ -211,13 +213,13 @@ impl TlsContext {
 fn parse_roots(pem: &[u8]) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|e| TlsError::Authority(e.to_string()))?;
+        let certificate = certificate.map_err(|e| TlsError::InvalidCa(e.to_string()))?;
         roots
             .add(certificate)
-            .map_err(|e| TlsError::Authority(e.to_string()))?;
+            .map_err(|e| TlsError::InvalidCa(e.to_string()))?;
     }
     if roots.is_empty() {
-        return Err(TlsError::Authority("no certificate found".into()));
+        return Err(TlsError::InvalidCa("no certificate found".into()));
     }
     Ok(roots)
 }
@@ -228,29 +230,29 @@ fn only_tls13() -> TlsFailure {
 
 /// Verifies clients: accepts any key, provided that it chains to the CA if one is configured.
 #[derive(Debug)]
-struct AnyKeyClient {
-    authority: Option<Arc<dyn ClientCertVerifier>>,
+struct AnyKeyVerifier {
+    ca_verifier: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl AnyKeyClient {
+impl AnyKeyVerifier {
     fn new(
         roots: Option<Arc<RootCertStore>>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, TlsError> {
         let algorithms = provider.signature_verification_algorithms;
-        let authority = roots
+        let ca_verifier = roots
             .map(|roots| WebPkiClientVerifier::builder_with_provider(roots, provider).build())
             .transpose()
-            .map_err(|e| TlsError::Authority(e.to_string()))?;
+            .map_err(|e| TlsError::InvalidCa(e.to_string()))?;
         Ok(Self {
-            authority,
+            ca_verifier,
             algorithms,
         })
     }
 }
 
-impl ClientCertVerifier for AnyKeyClient {
+impl ClientCertVerifier for AnyKeyVerifier {
     fn client_auth_mandatory(&self) -> bool {
         true
     }
@@ -265,8 +267,8 @@ impl ClientCertVerifier for AnyKeyClient {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsFailure> {
-        match &self.authority {
-            Some(authority) => authority.verify_client_cert(end_entity, intermediates, now),
+        match &self.ca_verifier {
+            Some(ca_verifier) => ca_verifier.verify_client_cert(end_entity, intermediates, now),
             None => {
                 ParsedCertificate::try_from(end_entity)?;
                 Ok(ClientCertVerified::assertion())
@@ -299,13 +301,13 @@ impl ClientCertVerifier for AnyKeyClient {
 
 /// Verifies servers: requires the pinned key, and a chain to the CA if one is configured.
 #[derive(Debug)]
-struct PinnedServer {
+struct PinnedKeyVerifier {
     pin: Pin,
     roots: Option<Arc<RootCertStore>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for PinnedServer {
+impl ServerCertVerifier for PinnedKeyVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -325,7 +327,7 @@ impl ServerCertVerifier for PinnedServer {
             )?;
         }
         if !self.pin.admits(parsed.subject_public_key_info().as_ref()) {
-            return Err(CertificateError::Other(OtherError(Arc::new(OtherKey))).into());
+            return Err(CertificateError::Other(OtherError(Arc::new(KeyMismatch))).into());
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -27,7 +27,7 @@ pub const SCAN_BYTES_MAX: usize = 16 << 20;
 pub enum ViewError {
     /// A snapshot replaced this view's state. Open a new view.
     #[error("the state was replaced by a snapshot")]
-    GenerationEnded,
+    GenerationReplaced,
     /// A record cannot be decoded by this build.
     #[error(transparent)]
     Codec(#[from] CodecError),
@@ -105,8 +105,8 @@ impl View {
     }
 
     /// Returns whether a snapshot has replaced this view's state, so that reads fail.
-    pub fn ended(&self) -> bool {
-        self.0.generation.ended()
+    pub fn is_replaced(&self) -> bool {
+        self.0.generation.is_retired()
     }
 
     /// Returns the record at `key`.
@@ -177,13 +177,13 @@ impl View {
 
     /// Passes every record from `start` (inclusive) to `end` (exclusive) to `visit`, in key order.
     /// Does not fill the cache, because it is meant for one pass over the whole state. Blocks.
-    pub(crate) fn each<E: From<ViewError>>(
+    pub(crate) fn for_each_record<E: From<ViewError>>(
         &self,
         start: &[u8],
         end: &[u8],
-        mut take: impl FnMut(Bytes, Record) -> Result<(), E>,
+        mut visit: impl FnMut(Bytes, Record) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut options = past_cache();
+        let mut options = uncached();
         options.set_iterate_upper_bound(end);
         options.set_readahead_size(BACKUP_READ_AHEAD_BYTES);
         let mut rows = self.0.snapshot.raw_iterator_opt(options);
@@ -192,7 +192,7 @@ impl View {
             self.check()?;
             self.count(1);
             let record = decode_record(value).map_err(ViewError::from)?;
-            take(Bytes::copy_from_slice(key), record)?;
+            visit(Bytes::copy_from_slice(key), record)?;
             rows.next();
         }
         rows.status().map_err(ViewError::from)?;
@@ -200,10 +200,10 @@ impl View {
     }
 
     /// Like [`Self::get`], but does not fill the cache.
-    pub(crate) fn get_past_cache(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
+    pub(crate) fn get_uncached(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
         self.check()?;
         self.count(1);
-        match self.0.snapshot.get_pinned_opt(key, past_cache())? {
+        match self.0.snapshot.get_pinned_opt(key, uncached())? {
             Some(value) => Ok(Some(decode_record(&value)?)),
             None => Ok(None),
         }
@@ -220,14 +220,14 @@ impl View {
     }
 
     fn check(&self) -> Result<(), ViewError> {
-        match self.ended() {
-            true => Err(ViewError::GenerationEnded),
+        match self.is_replaced() {
+            true => Err(ViewError::GenerationReplaced),
             false => Ok(()),
         }
     }
 }
 
-fn past_cache() -> ReadOptions {
+fn uncached() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
     options

@@ -11,13 +11,16 @@ use futures_util::StreamExt;
 use prost::Message;
 use tempfile::TempDir;
 use tenure_proto::internal::SwapIn;
-use tenure_raft::backup::{self, Decoder, Part};
+use tenure_raft::backup::{self, BackupFrame, Decoder};
 
 mod memory;
-use memory::{CLUSTER, ENTRY_BYTES, apply, entry, filled, measured, open, rows, to_be_filled};
+use memory::{
+    CLUSTER, ENTRY_BYTES, apply, assert_bounded_memory, dir_to_fill, entry, fill_in_child_process,
+    open, rows,
+};
 
 const STATE_BYTES: usize = 128 << 20;
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 const RESTORE: [u8; 16] = [9; 16];
 
 /// Fills the state and stages its backup. The measuring process applies the final entry.
@@ -29,23 +32,23 @@ async fn fill(dir: &Path) {
         apply(&mut machine, entry(index, rows(index, &mut noise), None)).await;
     }
     let mut frames = backup::save(state.view().expect("view"), CLUSTER, ());
-    let (mut decoder, mut rest, mut pieces) = (Decoder::default(), Vec::new(), 0_u64);
+    let (mut decoder, mut rest, mut chunks) = (Decoder::default(), Vec::new(), 0_u64);
     let mut sha256 = Bytes::new();
     loop {
         let frame = frames.next().await.transpose().expect("frame");
         let ended = frame.is_none();
         rest.extend_from_slice(&frame.clone().unwrap_or_default());
         decoder.push(&frame.unwrap_or_default());
-        while let Some(part) = decoder.part().expect("part") {
-            if let Part::End(summary) = part {
+        while let Some(part) = decoder.next_frame().expect("part") {
+            if let BackupFrame::End(summary) = part {
                 sha256 = Bytes::copy_from_slice(&summary.sha256);
             }
         }
-        while rest.len() >= PIECE_BYTES || (ended && !rest.is_empty()) {
-            let piece: Vec<u8> = rest.drain(..rest.len().min(PIECE_BYTES)).collect();
-            let key = [&[3][..], &RESTORE, &pieces.to_be_bytes()].concat();
-            (index, pieces) = (index + 1, pieces + 1);
-            apply(&mut machine, entry(index, vec![(key, piece)], None)).await;
+        while rest.len() >= CHUNK_BYTES || (ended && !rest.is_empty()) {
+            let chunk: Vec<u8> = rest.drain(..rest.len().min(CHUNK_BYTES)).collect();
+            let key = [&[3][..], &RESTORE, &chunks.to_be_bytes()].concat();
+            (index, chunks) = (index + 1, chunks + 1);
+            apply(&mut machine, entry(index, vec![(key, chunk)], None)).await;
         }
         if ended {
             break;
@@ -53,7 +56,7 @@ async fn fill(dir: &Path) {
     }
     let swap_in = SwapIn {
         restore_id: Bytes::from_static(&RESTORE),
-        pieces,
+        pieces: chunks,
         sha256,
     };
     fs::write(dir.join("swap"), swap_in.encode_to_vec()).expect("write");
@@ -63,11 +66,11 @@ async fn fill(dir: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
-    if let Some(dir) = to_be_filled() {
+    if let Some(dir) = dir_to_fill() {
         return fill(Path::new(&dir)).await;
     }
     let dir = TempDir::new().expect("dir");
-    filled(dir.path());
+    fill_in_child_process(dir.path());
     let swap_in = fs::read(dir.path().join("swap")).expect("swap");
     let swap_in = SwapIn::decode(swap_in.as_slice()).expect("swap");
     let index = fs::read_to_string(dir.path().join("index")).expect("index");
@@ -75,10 +78,10 @@ async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
 
     let (state, mut machine) = open(dir.path());
     // Warm up, so that the code pages that a save uses are already resident.
-    let mut begun = backup::save(state.view().expect("view"), CLUSTER, ());
-    assert!(begun.next().await.is_some() && begun.next().await.is_some());
-    drop(begun);
-    measured("save", async {
+    let mut warm_up = backup::save(state.view().expect("view"), CLUSTER, ());
+    assert!(warm_up.next().await.is_some() && warm_up.next().await.is_some());
+    drop(warm_up);
+    assert_bounded_memory("save", async {
         let mut frames = backup::save(state.view().expect("view"), CLUSTER, ());
         let mut bytes = 0;
         while let Some(frame) = frames.next().await {
@@ -87,7 +90,7 @@ async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
         assert!(bytes > STATE_BYTES, "{bytes}");
     })
     .await;
-    measured("swap", async {
+    assert_bounded_memory("swap", async {
         apply(&mut machine, entry(index, Vec::new(), Some(swap_in))).await;
     })
     .await;

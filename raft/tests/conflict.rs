@@ -43,9 +43,9 @@ async fn active_node(dir: &std::path::Path) -> Node {
     let node = node.await.expect("a node");
     node.bootstrap().await.expect("bootstrap");
     node.set_unsealed(true).await;
-    let bound = Clock::now() + SOON;
+    let deadline = Clock::now() + SOON;
     while node.activate().await.is_err() {
-        assert!(Clock::now() < bound, "not active in time");
+        assert!(Clock::now() < deadline, "not active in time");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     node
@@ -73,7 +73,7 @@ async fn write(node: Node, key: Bytes) -> Result<u64, SubmitError> {
 /// A conflict must be reported only once the conflicting write is applied. Otherwise the retry
 /// would read a stale state and conflict again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_conflicts_is_told_when_the_change_can_be_read() {
+async fn conflict_is_reported_after_the_change_is_applied() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = active_node(dir.path()).await;
     let mut conflicts = 0;
@@ -123,9 +123,9 @@ async fn large_entries_are_purged_by_size() {
             .filter_map(|file| Some(file.ok()?.metadata().ok()?.len()))
             .sum()
     };
-    let bound = Clock::now() + SOON;
+    let deadline = Clock::now() + SOON;
     while log_bytes() > LOG_BYTES_MAX {
-        assert!(Clock::now() < bound, "the log has {} bytes", log_bytes());
+        assert!(Clock::now() < deadline, "the log has {} bytes", log_bytes());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let view = node.view().expect("a view");

@@ -110,7 +110,7 @@ fn entries() -> Vec<Entry> {
 }
 
 #[tokio::test]
-async fn the_log_and_its_marker() {
+async fn log_and_marker_bytes_are_stable() {
     let dir = TempDir::new().expect("dir");
     let mut log = LogStore::open(dir.path()).expect("open");
     log.save_vote(&Vote::new_committed(5, 2))
@@ -133,7 +133,7 @@ async fn the_log_and_its_marker() {
 }
 
 #[tokio::test]
-async fn the_state() {
+async fn state_bytes_are_stable() {
     let dir = TempDir::new().expect("dir");
     let state = State::open(dir.path(), [7; 16], Arc::new(NoObserver)).expect("open");
     let mut machine = StateMachine::new(state.clone());

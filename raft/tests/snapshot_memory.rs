@@ -16,20 +16,23 @@ use prost::Message;
 use tempfile::TempDir;
 use tenure_proto::internal::{SnapshotChunk, snapshot_chunk::Part};
 use tenure_raft::{
-    snapshot::{self, Import},
+    snapshot::{self, SnapshotImport},
     types::Vote,
 };
 
 mod memory;
-use memory::{CLUSTER, ENTRY_BYTES, apply, entry, filled, measured, open, rows, to_be_filled};
+use memory::{
+    CLUSTER, ENTRY_BYTES, apply, assert_bounded_memory, dir_to_fill, entry, fill_in_child_process,
+    open, rows,
+};
 
 const STATE_MIB: usize = 256;
 
 /// Returns the size of the state to send.
 fn state_bytes() -> usize {
-    let asked = env::var("TENURE_SNAPSHOT_MIB").ok();
-    let asked = asked.and_then(|mib| mib.parse().ok());
-    asked.unwrap_or(STATE_MIB) << 20
+    let configured = env::var("TENURE_SNAPSHOT_MIB").ok();
+    let configured = configured.and_then(|mib| mib.parse().ok());
+    configured.unwrap_or(STATE_MIB) << 20
 }
 
 async fn fill(dir: &Path) {
@@ -49,14 +52,14 @@ fn over_the_wire(chunk: SnapshotChunk) -> SnapshotChunk {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_of_256_mib_takes_at_most_16_mib_of_memory() {
-    if let Some(dir) = to_be_filled() {
+    if let Some(dir) = dir_to_fill() {
         return fill(Path::new(&dir)).await;
     }
     let (from, to) = (TempDir::new().expect("dir"), TempDir::new().expect("dir"));
-    filled(from.path());
+    fill_in_child_process(from.path());
     let (_, mut sender) = open(from.path());
     let (state, mut receiver) = open(to.path());
-    measured("snapshot", async {
+    assert_bounded_memory("snapshot", async {
         let mut builder = sender.get_snapshot_builder().await;
         let Snapshot { snapshot, .. } = builder.build_snapshot().await.expect("build");
         let header = snapshot::header(&snapshot, CLUSTER, &Vote::new_committed(1, 1));
@@ -68,7 +71,7 @@ async fn a_snapshot_of_256_mib_takes_at_most_16_mib_of_memory() {
             panic!("a stream starts with its header");
         };
         assert!(header.total_bytes as usize >= state_bytes());
-        let mut import = Import::begin(to.path(), CLUSTER, &header).expect("begin");
+        let mut import = SnapshotImport::begin(to.path(), CLUSTER, &header).expect("begin");
         while let Some(chunk) = chunks.next().await {
             let chunk = over_the_wire(chunk.expect("chunk"));
             import.push(chunk).await.expect("push");

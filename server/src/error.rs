@@ -10,15 +10,15 @@ use tenure_core::{
     dedupe::DedupeError,
     lease::LeaseError,
     mount::MountError,
-    policy::ManageError,
-    quota::{CountError, QuotaError},
-    refusal::Refusal,
+    policy::ManagePolicyError,
+    quota::{LeaseCountError, QuotaError},
+    request_error::RequestError,
     seal::SealError,
     state,
     token::{Denial, ErrorKind, TokenError},
     types::Accessor,
 };
-use tenure_edge::listen::{Applied, refusal_until};
+use tenure_edge::listen::{Applied, error_status_with_details};
 use tenure_raft::{
     backup::FormatError,
     batch::SubmitError,
@@ -45,7 +45,7 @@ pub struct Error {
     /// Whether the request may have been applied.
     pub applied: Applied,
     /// An optional key and value for the `ErrorInfo` metadata.
-    pub fact: Option<(&'static str, String)>,
+    pub metadata: Option<(&'static str, String)>,
     /// How long to wait before retrying, if known.
     pub retry_after: Option<Duration>,
     /// Details of a policy denial, for the log.
@@ -61,9 +61,9 @@ impl Error {
         };
         tracing::info!(
             path = ?denial.path_for_logs(),
-            capability = denial.operation.needs().as_str(),
+            capability = denial.operation.required_capability().as_str(),
             accessor = denial.accessor.as_ref().map_or("", Accessor::as_str),
-            rule = denial.because(),
+            rule = denial.explanation(),
             "request denied by policy"
         );
     }
@@ -75,7 +75,7 @@ impl Error {
             reason,
             message: message.into(),
             applied: Applied::No,
-            fact: None,
+            metadata: None,
             retry_after: None,
             denial: None,
         }
@@ -119,7 +119,7 @@ impl Error {
     }
 
     /// The request needs the active node, but the caller disabled forwarding.
-    pub fn not_passed_on() -> Self {
+    pub fn forwarding_disabled() -> Self {
         let message = "this node is not the active node, and the request disabled forwarding";
         Self::new(Code::FailedPrecondition, "NOT_PASSED_ON", message)
     }
@@ -145,7 +145,7 @@ impl Error {
 
     /// Adjusts an error that occurred after a commit, such as the one that spends a token use. Such
     /// an error must not claim that nothing was applied.
-    pub fn behind_a_commit(self) -> Self {
+    pub fn after_commit(self) -> Self {
         match self.reason {
             "NO_ACTIVE_NODE" | "SEALED" => Self::active_node_lost(Applied::Maybe),
             _ => self,
@@ -169,7 +169,7 @@ impl Error {
         let message = "events at this revision have been compacted; list the leases, then watch from \
              after the list's revision";
         Self {
-            fact: Some(("oldest_revision", oldest.to_string())),
+            metadata: Some(("oldest_revision", oldest.to_string())),
             ..Self::new(Code::OutOfRange, "COMPACTED", message)
         }
     }
@@ -215,23 +215,23 @@ impl From<Error> for Status {
             reason,
             message,
             applied,
-            fact,
+            metadata,
             retry_after,
             denial: _,
         } = error;
-        refusal_until(code, reason, &message, applied, fact, retry_after)
+        error_status_with_details(code, reason, &message, applied, metadata, retry_after)
     }
 }
 
 impl From<TokenError> for Error {
     fn from(error: TokenError) -> Self {
-        refused(error.kind(), error.reason(), &error)
+        from_rule_error(error.kind(), error.reason(), &error)
     }
 }
 
-impl From<ManageError> for Error {
-    fn from(error: ManageError) -> Self {
-        refused(error.kind(), error.reason(), &error)
+impl From<ManagePolicyError> for Error {
+    fn from(error: ManagePolicyError) -> Self {
+        from_rule_error(error.kind(), error.reason(), &error)
     }
 }
 
@@ -239,29 +239,29 @@ impl From<MountError> for Error {
     fn from(error: MountError) -> Self {
         let mount = error.mount();
         Self {
-            fact: mount.map(|path| (MOUNT, format!("{}/", path.as_str()))),
-            ..refused(error.kind(), error.reason(), &error)
+            metadata: mount.map(|path| (MOUNT, format!("{}/", path.as_str()))),
+            ..from_rule_error(error.kind(), error.reason(), &error)
         }
     }
 }
 
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
+impl From<RequestError> for Error {
+    fn from(refusal: RequestError) -> Self {
         if let Some(cause) = refusal.cause {
             tracing::info!(cause, reason = refusal.reason, "request rejected");
         }
-        refused(refusal.kind, refusal.reason, &refusal)
+        from_rule_error(refusal.kind, refusal.reason, &refusal)
     }
 }
 
 impl From<QuotaError> for Error {
     fn from(error: QuotaError) -> Self {
-        refused(error.kind(), error.reason(), &error)
+        from_rule_error(error.kind(), error.reason(), &error)
     }
 }
 
-impl From<CountError> for Error {
-    fn from(error: CountError) -> Self {
+impl From<LeaseCountError> for Error {
+    fn from(error: LeaseCountError) -> Self {
         TokenError::from(error).into()
     }
 }
@@ -271,9 +271,9 @@ impl From<LeaseError> for Error {
         Self {
             // The HTTP API treats a missing lease as revoked, unless it may belong to another
             // token.
-            fact: matches!(error, LeaseError::NotFoundAmongOwn)
+            metadata: matches!(error, LeaseError::NotFoundAmongOwn)
                 .then(|| (AMONG_OWN, true.to_string())),
-            ..refused(error.kind(), error.reason(), &error)
+            ..from_rule_error(error.kind(), error.reason(), &error)
         }
     }
 }
@@ -295,7 +295,7 @@ impl From<&JoinError> for Error {
 }
 
 /// Converts an error from a rule in `core`.
-fn refused(
+fn from_rule_error(
     kind: ErrorKind,
     reason: &'static str,
     error: &(dyn std::error::Error + 'static),
@@ -313,7 +313,7 @@ fn refused(
         ErrorKind::Unavailable => Code::Unavailable,
     };
     Error {
-        denial: Denial::of(error).cloned().map(Arc::new),
+        denial: Denial::from_error(error).cloned().map(Arc::new),
         ..Error::new(code, reason, error.to_string())
     }
 }
@@ -400,8 +400,8 @@ impl From<FormatError> for Error {
     fn from(error: FormatError) -> Self {
         let (code, reason) = match error {
             FormatError::Newer { .. } => (Code::FailedPrecondition, "NEWER_SNAPSHOT"),
-            FormatError::NotOne => (Code::InvalidArgument, "NOT_A_SNAPSHOT"),
-            FormatError::CutOff | FormatError::Checksum | FormatError::Malformed(_) => {
+            FormatError::NotASnapshot => (Code::InvalidArgument, "NOT_A_SNAPSHOT"),
+            FormatError::Truncated | FormatError::Checksum | FormatError::Malformed(_) => {
                 (Code::InvalidArgument, "DAMAGED_SNAPSHOT")
             }
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{
     audit::Audit,
     problems::Problems,
-    seal::{Attempts, Sealer, ShareRate},
+    seal::{Attempts, Sealer, ShareRateLimiter},
     state::State,
     telemetry::NodeMetrics,
 };
@@ -20,7 +20,7 @@ pub struct Instance {
     /// Rekey and generate-root attempts in progress.
     pub attempts: Attempts,
     /// The rate limit for key share submissions.
-    pub share_rate: Arc<ShareRate>,
+    pub share_rate: Arc<ShareRateLimiter>,
     /// The cluster's display name.
     pub cluster_name: String,
     /// This node's metrics.

@@ -6,13 +6,13 @@ use tenure_raft::limits::TRANSACTION_BYTES_MAX;
 
 /// File descriptors that client connections may not use. They are reserved for two generations of
 /// the state (512 each), the log and the peer port.
-pub const FILES_KEPT: u64 = 2_400;
+pub const RESERVED_FILE_DESCRIPTORS: u64 = 2_400;
 /// Timeout for the leadership transfer on shutdown, which precedes draining.
-pub const HAND_OVER_MS_MAX: u64 = 5_000;
+pub const LEADERSHIP_TRANSFER_MS_MAX: u64 = 5_000;
 /// Time that remaining tasks get at the end of shutdown. An orchestrator's grace period must cover
 /// the leadership transfer, draining, this timeout and the log flush, plus closing the store, which
 /// has no timeout.
-pub const RUNTIME_END_MS_MAX: u64 = 1_000;
+pub const RUNTIME_SHUTDOWN_MS_MAX: u64 = 1_000;
 
 /// Maximum size of an HTTP request's encoded path. It fits the longest lease ID with every byte
 /// percent-encoded.
@@ -38,7 +38,7 @@ pub const LIST_PAGES_MAX: usize = 2_000;
 pub const ACTIVE_WAIT_MS_MAX: u64 = 10_000;
 /// Maximum time that this wait reserves before the request's deadline, so that the error arrives in
 /// time.
-pub const ACTIVE_ANSWER_MS_MAX: u64 = 250;
+pub const ACTIVE_WAIT_MARGIN_MS_MAX: u64 = 250;
 /// How long a forwarded call still waits for a leader that was replaced or has lost its quorum.
 pub const FORWARD_GRACE_MS: u64 = 1_000;
 /// Maximum number of requests waiting for an active node. It is half of a listener's in-flight
@@ -53,7 +53,7 @@ pub const STREAMS_MAX: usize = 1_024;
 /// Maximum number of streams per token on one node.
 pub const STREAMS_PER_TOKEN_MAX: usize = 64;
 /// A keep-alive stream that has renewed nothing for this long can be evicted.
-pub const KEEP_ALIVE_SILENT_MS: u64 = 60_000;
+pub const KEEP_ALIVE_IDLE_MS: u64 = 60_000;
 /// Number of messages queued for a slow stream reader. They count against the client's response
 /// budget.
 pub const STREAM_QUEUE_MESSAGES: usize = 2;
@@ -71,7 +71,7 @@ pub const KEEP_ALIVE_NAMED_MS_MAX: u64 = 3_000;
 /// The part of that timeout available for renewing the tokens. The rest is for their leases.
 pub const KEEP_ALIVE_TOKEN_MS_MAX: u64 = 2_000;
 /// A watch rechecks each of its named tokens within this interval, even without an event.
-pub const WATCH_TOKENS_ROUND_MS: u64 = 10_000;
+pub const WATCH_TOKENS_RECHECK_MS: u64 = 10_000;
 /// Maximum number of tokens named by all watches on a node.
 pub const WATCH_TOKENS_ALL_MAX: usize = 200_000;
 /// A watch sends a progress message after this long without an event.
@@ -119,12 +119,12 @@ pub const DISK_PROBE_CACHE_MS: u64 = 1_000;
 /// Burst of key shares that one address may submit to unseal, rekey or generate a root token. It
 /// covers the most shares that a key can have. Starting an attempt counts as one share, and so does
 /// each of its PGP keys. Callers with an authorized token are counted separately.
-pub const SHARES_AT_ONCE_PER_ADDRESS: u32 = 256;
+pub const SHARE_BURST_PER_ADDRESS: u32 = 256;
 /// Sustained rate of key shares per address.
 pub const SHARES_PER_SECOND_PER_ADDRESS: u32 = 4;
 /// Burst of key shares that a node accepts from all addresses together. One share is cheap to
 /// process; this bounds the total cost from many addresses.
-pub const SHARES_AT_ONCE_PER_NODE: u32 = 1_024;
+pub const SHARE_BURST_PER_NODE: u32 = 1_024;
 /// Sustained rate of key shares per node.
 pub const SHARES_PER_SECOND_PER_NODE: u32 = 64;
 /// Maximum number of addresses tracked for the share rate limit. Further addresses share one
@@ -139,12 +139,12 @@ pub const PGP_CHECKS_MAX: usize = 2;
 /// to gather, but an abandoned attempt must not block new ones.
 pub const ATTEMPT_IDLE_MS_MAX: u64 = 3_600_000;
 /// Maximum lifetime of an attempt that was started without a token.
-pub const STRANGERS_ATTEMPT_MS_MAX: u64 = 900_000;
+pub const UNAUTHENTICATED_ATTEMPT_MS_MAX: u64 = 900_000;
 /// Total timeout for a request to the seal provider.
 pub const SEAL_REQUEST_MS_MAX: u64 = 10_000;
 /// Maximum size of the seal provider's response, which holds a key and some metadata.
-pub const SEAL_ANSWER_BYTES_MAX: usize = 1 << 20;
-pub use tenure_outbound::limits::OUTSIDE_REQUEST_MS_MAX;
+pub const SEAL_RESPONSE_BYTES_MAX: usize = 1 << 20;
+pub use tenure_outbound::limits::OUTBOUND_REQUEST_MS_MAX;
 /// Time limit for logging in at one address of a database host, unless `connect_timeout` sets another.
 pub const DATABASE_CONNECT_MS_MAX: u64 = 5_000;
 /// Statement timeout, as measured by the database.
@@ -172,25 +172,25 @@ pub const DATABASE_RETRY_MS_MAX: u64 = 10_000;
 pub const DATABASE_IDLE_MS_MAX: u64 = 60_000;
 /// A session is closed after dropping this many users. PostgreSQL 15 keeps an entry for each in a
 /// list that it searches linearly (`SearchCatCacheList`), so each further drop would be slower.
-pub const DATABASE_SESSION_ENDED_USERS_MAX: usize = 512;
+pub const DATABASE_SESSION_DROPPED_USERS_MAX: usize = 512;
 /// Creating an IAM user takes up to two dozen actions. The last must start within this time after
 /// the lease was committed.
 pub const AWS_ISSUE_BEGIN_MS_MAX: u64 = 10_000;
 /// Initial backoff after AWS throttles a request or is unavailable. It doubles on each retry.
 pub const AWS_RETRY_MS_MIN: u64 = 100;
 /// Interval for polling whether new AWS access keys have propagated.
-pub const AWS_NEW_KEYS_LOOK_MS: u64 = 500;
+pub const AWS_NEW_KEYS_POLL_MS: u64 = 500;
 /// Timeout for deleting an IAM user and everything attached to it.
-pub const AWS_END_USER_MS_MAX: u64 = 20_000;
+pub const AWS_DELETE_USER_MS_MAX: u64 = 20_000;
 /// Number of IAM users deleted concurrently per account. AWS throttles higher rates.
-pub const AWS_USERS_ENDED_AT_ONCE: usize = 8;
+pub const AWS_CONCURRENT_USER_DELETIONS: usize = 8;
 /// Number of credentials revoked in one batch per connection.
-pub const CREDENTIALS_ENDED_AT_ONCE: usize = 32;
+pub const CREDENTIAL_REVOCATION_BATCH: usize = 32;
 /// When many credentials expire together, each step is followed by a pause of this many times its
 /// duration.
-pub const PACE_REST_FACTOR: u32 = 4;
+pub const PACE_PAUSE_FACTOR: u32 = 4;
 /// Maximum pause. A revocation that arrives during a pause waits for it.
-pub const PACE_REST_MS_MAX: u64 = 100;
+pub const PACE_PAUSE_MS_MAX: u64 = 100;
 /// Work that has waited this long, in the time index or the revocation queue, is no longer paced.
 pub const PACE_LATE_MS_MAX: u64 = 45_000;
 /// Initial backoff before searching again for database users without a lease after a restore. It
@@ -206,7 +206,7 @@ pub const PASSWORD_CONNECTIONS_MAX: usize = 16;
 pub const CREDENTIAL_CONNECTIONS_MAX: usize = 64;
 /// Maximum time that a request waits for external credentials to be revoked. It then reports that
 /// revocation is still in progress.
-pub const CREDENTIAL_END_WAIT_MS_MAX: u64 = 30_000;
+pub const CREDENTIAL_REVOCATION_WAIT_MS_MAX: u64 = 30_000;
 /// Maximum number of slow computations for logins and keys that run or wait on a node. At 50 ms
 /// each on one CPU, the last one waits three seconds.
 pub const COMPUTATIONS_WAITING_MAX: usize = 64;
@@ -230,14 +230,14 @@ pub const SEAL_DECRYPT_CHECK_MS: u64 = 600_000;
 /// Maximum number of characters of a provider's error that are logged and returned.
 pub const SEAL_ERROR_CHARS_MAX: usize = 512;
 /// Delay before a node that an operator sealed auto-unseals again, as in Vault.
-pub const SEAL_REOPEN_AFTER_MS: u64 = 3_000;
+pub const AUTO_UNSEAL_AFTER_SEAL_MS: u64 = 3_000;
 /// Timeout for the commit that activates new key shares, regardless of the caller's deadline.
 pub const REKEY_COMMIT_MS_MAX: u64 = 30_000;
 /// How long new key shares are retained for a caller that lost the response and repeats the
 /// request.
-pub const REKEY_ANSWER_KEPT_MS: u64 = 5 * 60 * 1_000;
+pub const REKEY_RESPONSE_RETENTION_MS: u64 = 5 * 60 * 1_000;
 /// Interval at which the active node checks whether the barrier key is due for rotation.
-pub const ROTATION_LOOK_MS: u64 = 5_000;
+pub const ROTATION_CHECK_MS: u64 = 5_000;
 
 /// Maximum size of a cleanup step's transaction, unless it covers only one record. It is half of
 /// the transaction size limit.
@@ -245,13 +245,13 @@ pub const CLEANUP_STEP_BYTES_MAX: usize = TRANSACTION_BYTES_MAX / 2;
 /// A problem is reported if cleanup has pending work but makes no progress for this long.
 pub const CLEANUP_STUCK_MS: u64 = 15_000;
 /// Maximum number of individual failed items in the cleanup retry queue.
-pub const CLEANUP_ASIDE_MAX: usize = 1_024;
+pub const CLEANUP_RETRY_ITEMS_MAX: usize = 1_024;
 /// Initial backoff of the cleanup retry queue. It doubles while items keep failing.
-pub const CLEANUP_ASIDE_RETRY_MS_MIN: u64 = 10_000;
+pub const CLEANUP_RETRY_MS_MIN: u64 = 10_000;
 /// Maximum backoff of the cleanup retry queue.
-pub const CLEANUP_ASIDE_RETRY_MS_MAX: u64 = 10 * 60 * 1_000;
+pub const CLEANUP_RETRY_MS_MAX: u64 = 10 * 60 * 1_000;
 /// Interval between scans for source path tombstones that are past their retention period.
-pub const REVOKED_PATHS_LOOK_MS: u64 = 3_600_000;
+pub const REVOKED_PATHS_SCAN_MS: u64 = 3_600_000;
 
 /// Interval at which a persistent problem is logged again.
 pub const PROBLEM_REPEAT_MS: u64 = 10 * 60 * 1_000;
@@ -278,18 +278,18 @@ pub const AUDIT_LEVELS_MAX: usize = 32;
 /// How long a leader can be without a working audit device before it transfers leadership.
 pub const AUDIT_BLOCKED_LEADER_MS: u64 = 5_000;
 /// Minimum interval between such transfers, because the next leader may have the same problem.
-pub const AUDIT_HAND_OVER_EVERY_MS: u64 = 60_000;
+pub const AUDIT_TRANSFER_INTERVAL_MS: u64 = 60_000;
 /// Timeout for removing what a request created, if its response cannot be audited.
 pub const AUDIT_UNDO_MS_MAX: u64 = 10_000;
 
 #[cfg(test)]
 mod tests {
+    use tenure_admission::SlotLimits;
     use tenure_edge::limits::{
         ARRIVING_REQUESTS_MAX, CONNECTIONS_MAX, OPEN_CALLS_MAX, REQUEST_BODIES_BYTES_MAX,
         RESPONSE_BYTES_MAX,
     };
-    use tenure_places::Bounds;
-    use tenure_raft::limits::{PEER_HANDSHAKES_MAX, PEER_STRANGER_CONNECTIONS_MAX};
+    use tenure_raft::limits::{PEER_HANDSHAKES_MAX, PEER_NON_MEMBER_CONNECTIONS_MAX};
 
     use super::*;
 
@@ -307,10 +307,11 @@ mod tests {
 
     /// Checks the table in `docs/limits.md` against the constants.
     #[test]
-    fn the_table_of_bounds_is_true() {
+    fn documented_limits_match_constants() {
         let table = include_str!("../../docs/limits.md");
-        let count = |all| [all, Bounds::shared(all).each].map(grouped);
-        let bytes = |all| [all, Bounds::shared(all).each].map(|n| format!("{} MiB", n >> 20));
+        let count = |all| [all, SlotLimits::with_total(all).per_client].map(grouped);
+        let bytes =
+            |all| [all, SlotLimits::with_total(all).per_client].map(|n| format!("{} MiB", n >> 20));
         for (resource, [all, one]) in [
             ("Connections", count(CONNECTIONS_MAX)),
             (
@@ -328,7 +329,7 @@ mod tests {
             ("Peer port handshakes", count(PEER_HANDSHAKES_MAX)),
             (
                 "Peer port connections of non-members",
-                count(PEER_STRANGER_CONNECTIONS_MAX),
+                count(PEER_NON_MEMBER_CONNECTIONS_MAX),
             ),
         ] {
             let row = format!("| {resource} | {all} | {one} |");

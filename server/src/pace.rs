@@ -6,15 +6,20 @@ use std::time::Duration;
 
 use tenure_core::types::UnixMillis;
 
-use crate::limits::{PACE_LATE_MS_MAX, PACE_REST_FACTOR, PACE_REST_MS_MAX};
+use crate::limits::{PACE_LATE_MS_MAX, PACE_PAUSE_FACTOR, PACE_PAUSE_MS_MAX};
 
 /// Returns whether work that became due at `due` is still recent enough to be paced.
-pub fn has_time(due: UnixMillis, now: UnixMillis) -> bool {
+pub fn can_pause(due: UnixMillis, now: UnixMillis) -> bool {
     now < due.saturating_add_ms(PACE_LATE_MS_MAX)
 }
 
 /// Pauses in proportion to the last step's duration, so that pauses grow on a busy machine.
-pub async fn rest(took: Duration) {
-    let most = Duration::from_millis(PACE_REST_MS_MAX);
-    tokio::time::sleep(took.saturating_mul(PACE_REST_FACTOR).min(most)).await;
+pub async fn pause(step_duration: Duration) {
+    let max_pause = Duration::from_millis(PACE_PAUSE_MS_MAX);
+    tokio::time::sleep(
+        step_duration
+            .saturating_mul(PACE_PAUSE_FACTOR)
+            .min(max_pause),
+    )
+    .await;
 }

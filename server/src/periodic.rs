@@ -4,9 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_backends::{
-    Page, periodic_mounts,
-    question::{Answer, Answers, Question},
-    run_periodic,
+    Page,
+    external_call::{ExternalCall, ExternalCalls, ExternalResult},
+    periodic_mounts, run_periodic,
 };
 use tenure_core::{state::View, types::MountId};
 use tokio::time::{Instant, sleep};
@@ -14,24 +14,24 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     effects::{
-        credentials::{Credentials, write_note},
+        credentials::{CredentialManager, write_intent_record},
         https, service_account,
     },
     error::Error,
     limits::{PERIODIC_PAGE_ROWS, PERIODIC_WORK_MS},
-    pipeline::compute_aside,
+    pipeline::compute_blocking,
     random::SystemRandom,
     state::State,
 };
 
 /// The timeout for one commit or one external call.
-const STEP_WAIT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Spawns the periodic loop, which runs until `deactivated` is cancelled.
-pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
-    tokio::spawn(end.run_until_cancelled_owned(async move {
+pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
+    tokio::spawn(deactivated.run_until_cancelled_owned(async move {
         loop {
-            if let Err(error) = all(&state, &credentials).await {
+            if let Err(error) = run_all(&state, &credentials).await {
                 tracing::warn!(
                     reason = error.reason,
                     "periodic mount task failed; retrying in one minute"
@@ -43,8 +43,8 @@ pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken
 }
 
 /// Runs a mount's periodic task immediately.
-pub async fn now(state: &State, credentials: &Credentials, mount: MountId) {
-    if let Err(error) = at_mount(state, credentials, mount).await {
+pub async fn run_now(state: &State, credentials: &CredentialManager, mount: MountId) {
+    if let Err(error) = run_mount(state, credentials, mount).await {
         tracing::warn!(
             reason = error.reason,
             "periodic mount task failed; retrying in one minute"
@@ -53,25 +53,29 @@ pub async fn now(state: &State, credentials: &Credentials, mount: MountId) {
 }
 
 /// Runs every mount's task, even if one fails, and returns the first error.
-async fn all(state: &State, credentials: &Credentials) -> Result<(), Error> {
+async fn run_all(state: &State, credentials: &CredentialManager) -> Result<(), Error> {
     let mounts = {
-        let pinned = state.pin(false, Instant::now() + STEP_WAIT).await?;
+        let pinned = state.pin(false, Instant::now() + STEP_TIMEOUT).await?;
         let keys = state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let bounds = state.ttl.load_full();
         periodic_mounts(pinned.context(&view, &keys, &bounds, &(), None))?
     };
-    let mut ended = Ok(());
+    let mut result = Ok(());
     for mount in mounts {
-        ended = ended.and(at_mount(state, credentials, mount).await);
+        result = result.and(run_mount(state, credentials, mount).await);
     }
-    ended
+    result
 }
 
-async fn at_mount(state: &State, credentials: &Credentials, mount: MountId) -> Result<(), Error> {
+async fn run_mount(
+    state: &State,
+    credentials: &CredentialManager,
+    mount: MountId,
+) -> Result<(), Error> {
     let mut after = String::new();
     loop {
-        after = page(state, credentials, mount, &after).await?;
+        after = run_page(state, credentials, mount, &after).await?;
         if after.is_empty() {
             return Ok(());
         }
@@ -79,13 +83,13 @@ async fn at_mount(state: &State, credentials: &Credentials, mount: MountId) -> R
 }
 
 /// Processes one page of a mount's task, and returns the cursor of the next page.
-async fn page(
+async fn run_page(
     state: &State,
-    credentials: &Credentials,
+    credentials: &CredentialManager,
     mount: MountId,
     after: &str,
 ) -> Result<String, Error> {
-    let (mut answers, mut next) = (Answers::default(), String::new());
+    let (mut results, mut next) = (ExternalCalls::default(), String::new());
     let page = Page {
         after,
         limit: PERIODIC_PAGE_ROWS,
@@ -93,50 +97,52 @@ async fn page(
     loop {
         let bounds = state.ttl.load_full();
         // The results are `Send` but not `Sync`, so the closure captures a mutable reference.
-        let (known, next_page) = (&mut answers, &mut next);
-        let done = state.commit(Instant::now() + STEP_WAIT, move |pinned, view, keys| {
+        let (known_results, next_page) = (&mut results, &mut next);
+        let committed = state.commit(Instant::now() + STEP_TIMEOUT, move |pinned, view, keys| {
             let context = pinned.context(view, keys, &bounds, &(), None);
-            let planned = run_periodic(context, mount, page, &mut SystemRandom, known)?;
+            let planned = run_periodic(context, mount, page, &mut SystemRandom, known_results)?;
             *next_page = planned.reply.next_page;
             Ok(Some(planned.txn).filter(|txn| !txn.is_empty()))
         });
-        let done = done.await;
-        let Some(question) = answers.take_open() else {
-            done?;
+        let committed = committed.await;
+        let Some(external_call) = results.take_pending() else {
+            committed?;
             return Ok(next);
         };
-        let answer = answer(&question, state, credentials).await?;
-        answers.add(question, answer);
+        let result = execute_call(&external_call, state, credentials).await?;
+        results.add(external_call, result);
     }
 }
 
 /// Executes an external call. No client is waiting, so computations use at most one CPU.
-async fn answer(
-    question: &Question,
+async fn execute_call(
+    external_call: &ExternalCall,
     state: &State,
-    credentials: &Credentials,
-) -> Result<Answer, Error> {
-    Ok(match question {
-        Question::Compute { work, input } => {
-            Answer::Computed(compute_aside(*work, input.clone(), ()).await?)
+    credentials: &CredentialManager,
+) -> Result<ExternalResult, Error> {
+    Ok(match external_call {
+        ExternalCall::Compute { work, input } => {
+            ExternalResult::Computed(compute_blocking(*work, input.clone(), ()).await?)
         }
-        Question::ComputeParts { work, inputs } => {
+        ExternalCall::ComputeParts { work, inputs } => {
             let mut outputs = Vec::with_capacity(inputs.len());
             for input in inputs {
-                outputs.push(compute_aside(*work, input.clone(), ()).await?);
+                outputs.push(compute_blocking(*work, input.clone(), ()).await?);
             }
-            Answer::ComputedParts(outputs)
+            ExternalResult::ComputedParts(outputs)
         }
-        Question::Https(request) => https::send(request, Instant::now() + STEP_WAIT).await,
-        Question::ServiceAccount => Answer::ServiceAccount(service_account::read().await),
-        Question::Postgres(call) => {
-            let deadline = Instant::now() + STEP_WAIT;
-            Answer::Postgres(credentials.databases.call(call, deadline).await)
+        ExternalCall::Https(request) => https::send(request, Instant::now() + STEP_TIMEOUT).await,
+        ExternalCall::ServiceAccount => {
+            ExternalResult::ServiceAccount(service_account::read().await)
         }
-        Question::Aws(call) => {
-            let deadline = Instant::now() + STEP_WAIT;
-            Answer::Aws(credentials.aws.call(call, deadline).await)
+        ExternalCall::Postgres(call) => {
+            let deadline = Instant::now() + STEP_TIMEOUT;
+            ExternalResult::Postgres(credentials.databases.call(call, deadline).await)
         }
-        Question::Note(note) => write_note(state, note).await?,
+        ExternalCall::Aws(call) => {
+            let deadline = Instant::now() + STEP_TIMEOUT;
+            ExternalResult::Aws(credentials.aws.call(call, deadline).await)
+        }
+        ExternalCall::WriteIntent(note) => write_intent_record(state, note).await?,
     })
 }

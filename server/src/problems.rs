@@ -38,16 +38,16 @@ struct KindLabels {
 
 /// The state of a problem kind that has been set at least once.
 #[derive(Default)]
-struct Known {
-    now: Option<Problem>,
+struct ProblemEntry {
+    current: Option<Problem>,
     /// When the problem was last logged.
-    told: Option<Instant>,
+    last_logged: Option<Instant>,
 }
 
 /// This node's problems, at most one of each kind.
 #[derive(Default)]
 pub struct Problems {
-    known: Mutex<BTreeMap<&'static str, Known>>,
+    entries: Mutex<BTreeMap<&'static str, ProblemEntry>>,
     present: Family<KindLabels, Gauge>,
 }
 
@@ -66,14 +66,17 @@ impl Problems {
     /// periodically while it lasts.
     pub fn set(&self, kind: &'static str, text: impl Into<String>) {
         let text = text.into();
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let entry = known.entry(kind).or_default();
-        if entry.told.is_none_or(|told| told.elapsed() >= REPEAT_AFTER) {
-            entry.told = Some(Instant::now());
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entry = entries.entry(kind).or_default();
+        if entry
+            .last_logged
+            .is_none_or(|last_logged| last_logged.elapsed() >= REPEAT_AFTER)
+        {
+            entry.last_logged = Some(Instant::now());
             tracing::warn!(problem = kind, "{text}");
         }
-        let since = entry.now.as_ref().map(|problem| problem.since);
-        entry.now = Some(Problem {
+        let since = entry.current.as_ref().map(|problem| problem.since);
+        entry.current = Some(Problem {
             kind,
             text,
             since: since.unwrap_or_else(SystemTime::now),
@@ -83,11 +86,11 @@ impl Problems {
 
     /// Clears a problem, if it is set.
     pub fn clear(&self, kind: &'static str) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(entry) = known.get_mut(kind) else {
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(entry) = entries.get_mut(kind) else {
             return;
         };
-        if entry.now.take().is_some() {
+        if entry.current.take().is_some() {
             tracing::info!(problem = kind, "problem resolved");
             self.present.get_or_create(&KindLabels { kind }).set(0);
         }
@@ -95,19 +98,19 @@ impl Problems {
 
     /// Returns the current problems, ordered by kind.
     pub fn all(&self) -> Vec<Problem> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         known
             .values()
-            .filter_map(|known| known.now.clone())
+            .filter_map(|known| known.current.clone())
             .collect()
     }
 }
 
 /// Reports clock skew and cluster time drift. TTLs do not depend on wall clocks, but displayed
 /// timestamps do.
-pub fn look_at_clocks(problems: &Problems, status: &NodeStatus) {
-    let is_far = |off_ms: i64| off_ms.unsigned_abs() > SKEW_YIELD_MS;
-    match is_far(status.clock_skew_ms) {
+pub fn report_clock_problems(problems: &Problems, status: &NodeStatus) {
+    let exceeds_limit = |off_ms: i64| off_ms.unsigned_abs() > SKEW_YIELD_MS;
+    match exceeds_limit(status.clock_skew_ms) {
         false => problems.clear("clock_skew"),
         true => problems.set(
             "clock_skew",
@@ -118,7 +121,7 @@ pub fn look_at_clocks(problems: &Problems, status: &NodeStatus) {
             ),
         ),
     }
-    match is_far(status.time_ahead_ms) {
+    match exceeds_limit(status.time_ahead_ms) {
         false => problems.clear("cluster_time_off"),
         true => problems.set(
             "cluster_time_off",
@@ -138,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_one_problem_of_each_kind_until_it_is_cleared() {
+    fn keeps_one_problem_per_kind_until_cleared() {
         let metrics = Metrics::new();
         let problems = Problems::new(&metrics);
         assert_eq!(problems.all(), []);
@@ -151,12 +154,12 @@ mod tests {
         assert_eq!(kinds, ["clock_ahead", "disk_nearly_full"]);
         assert_eq!(all[1].text, "The disk has 2 % left.");
         assert_eq!(all[1].since, since);
-        let shown = |value| format!("tenure_problem{{kind=\"disk_nearly_full\"}} {value}\n");
-        assert!(metrics.encode().unwrap().contains(&shown(1)));
+        let metric_line = |value| format!("tenure_problem{{kind=\"disk_nearly_full\"}} {value}\n");
+        assert!(metrics.encode().unwrap().contains(&metric_line(1)));
 
         problems.clear("disk_nearly_full");
         problems.clear("never_set");
         assert_eq!(problems.all().len(), 1);
-        assert!(metrics.encode().unwrap().contains(&shown(0)));
+        assert!(metrics.encode().unwrap().contains(&metric_line(0)));
     }
 }

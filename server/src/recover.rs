@@ -18,5 +18,5 @@ pub async fn recover(survivor: Survivor) -> Result<(), RecoverError> {
         value: Bytes::new(),
         create_revision: None,
     };
-    survivor.make_alone(vec![mark]).await
+    survivor.make_sole_member(vec![mark]).await
 }

@@ -13,5 +13,5 @@ pub struct Requester<'a> {
     /// The request's deadline.
     pub deadline: Instant,
     /// Whether the state used for authorization was confirmed by a quorum.
-    pub is_proven: bool,
+    pub is_quorum_confirmed: bool,
 }

@@ -21,7 +21,7 @@ use tenure_edge::{
     config::{ConfigError, Environment},
     listen::{
         BodyBudget, BoxedService, ClientListener, Edge, HealthListener, ListenError, Methods,
-        Operators, serve_health,
+        OperatorMatcher, serve_health,
     },
     process,
     signals::Signals,
@@ -39,33 +39,34 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 pub use self::dev::{Dev, DevReady};
-use self::{client_listener::ServedListener, reload::Reload, signals::until_stopped};
+use self::{client_listener::RunningListener, reload::Reloader, signals::until_stopped};
 use crate::{
-    api::{ApiRouter, Receiver, Services, grpc, http},
+    api::{ApiRouter, ForwardReceiver, Services, grpc, http},
     audit::Audit,
-    backup::Saves,
+    backup::SnapshotSaver,
     config::{Config, TemporaryData},
     effects::{
-        credentials::{self, Credentials},
+        credentials::{self, CredentialManager},
         orphans, passwords,
     },
     expiration::{self, Expiration},
     ha::{
         health::{DiskProbe, HealthService, HealthState},
-        leadership, look_after, versions,
+        leadership, monitor_node, versions,
     },
     instance::Instance,
     limits, periodic,
     pipeline::{ExternalWork, Pipeline},
     problems::Problems,
-    seal::{Attempts, Gate, Sealer, ShareRate, provider_of, rotation},
-    state::{ExpirationWakeup, Keys, Observer, RateLimiter, Revoked, State},
+    seal::{Attempts, SealJoinGate, Sealer, ShareRateLimiter, provider_from_config, rotation},
+    state::{ExpirationWakeup, Keys, RateLimiter, SharedRevocations, State, StateObserver},
     streams::Streams,
     telemetry::NodeMetrics,
 };
 
 /// The timeout for the leadership transfer on shutdown.
-const HAND_OVER_WAIT: Duration = Duration::from_millis(limits::HAND_OVER_MS_MAX);
+const LEADERSHIP_TRANSFER_TIMEOUT: Duration =
+    Duration::from_millis(limits::LEADERSHIP_TRANSFER_MS_MAX);
 
 /// The reason the server failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +110,7 @@ pub enum RunError {
 /// # Errors
 /// See [`RunError`].
 pub fn serve(paths: &[PathBuf]) -> Result<(), RunError> {
-    let config = Config::load(paths, &Environment::of_process())?;
+    let config = Config::load(paths, &Environment::from_process())?;
     let data = config.storage.temporary.clone();
     with_runtime(data, run(config, paths.to_vec(), None))
 }
@@ -142,14 +143,14 @@ fn with_runtime(
             source,
         })?;
     let result = runtime.block_on(main);
-    runtime.shutdown_timeout(Duration::from_millis(limits::RUNTIME_END_MS_MAX));
+    runtime.shutdown_timeout(Duration::from_millis(limits::RUNTIME_SHUTDOWN_MS_MAX));
     drop(data);
     result
 }
 
-struct Probe(Node);
+struct NodeDiskProbe(Node);
 
-impl DiskProbe for Probe {
+impl DiskProbe for NodeDiskProbe {
     fn probe(&self) -> Result<(), String> {
         self.0.probe_disk().map_err(|error| error.to_string())
     }
@@ -157,13 +158,13 @@ impl DiskProbe for Probe {
 
 fn ttl_config(config: &Config) -> Result<TtlConfig, RunError> {
     let ttl = |duration: Duration| Ttl::from_seconds(duration.as_secs());
-    let made = || -> Result<TtlConfig, TtlErrors> {
+    let build = || -> Result<TtlConfig, TtlErrors> {
         Ok(TtlConfig::new(
             ttl(config.default_lease_ttl)?,
             ttl(config.max_lease_ttl)?,
         )?)
     };
-    made().map_err(|error| RunError::Ttl(error.to_string()))
+    build().map_err(|error| RunError::Ttl(error.to_string()))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -207,7 +208,7 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
         source,
     })?;
     process::harden();
-    bound_connections(&mut config);
+    cap_connections(&mut config);
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
@@ -221,14 +222,14 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
 }
 
 /// Lowers the listeners' connection limits if together they exceed the process's open file limit.
-fn bound_connections(config: &mut Config) {
-    let allowed = process::connections_allowed(limits::FILES_KEPT);
+fn cap_connections(config: &mut Config) {
+    let allowed = process::connections_allowed(limits::RESERVED_FILE_DESCRIPTORS);
     let limits = config
         .listeners
         .iter_mut()
         .map(|listener| &mut listener.edge.limits);
-    let wanted: Vec<_> = limits.map(|limits| &mut limits.connections_max).collect();
-    let sum = wanted
+    let configured: Vec<_> = limits.map(|limits| &mut limits.connections_max).collect();
+    let sum = configured
         .iter()
         .fold(0_usize, |sum, max| sum.saturating_add(**max));
     if sum <= allowed {
@@ -240,9 +241,9 @@ fn bound_connections(config: &mut Config) {
         "open file limit is too low for max_connections, so fewer connections will be \
          accepted; raise LimitNOFILE or ulimit -n"
     );
-    let each = (allowed / wanted.len().max(1)).max(1);
-    for max in wanted {
-        *max = each.min(*max);
+    let per_listener = (allowed / configured.len().max(1)).max(1);
+    for max in configured {
+        *max = per_listener.min(*max);
     }
 }
 
@@ -255,28 +256,28 @@ async fn run_logged(
 ) -> Result<(), RunError> {
     let ttl = ttl_config(&config)?;
     let keys = Arc::new(Keys::default());
-    let revoked = Arc::new(Revoked::default());
-    let due = Arc::new(ExpirationWakeup::default());
+    let revoked = Arc::new(SharedRevocations::default());
+    let wakeup = Arc::new(ExpirationWakeup::default());
     let rates = Arc::new(RateLimiter::default());
-    let credentials = Arc::new(Credentials::default());
-    let ended = Arc::clone(&credentials);
+    let credentials = Arc::new(CredentialManager::default());
+    let handle = Arc::clone(&credentials);
     // The peer port starts before the pipeline that forwarded requests go to.
     let slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
-    let receiver = Receiver(Arc::clone(&slot)).service();
-    let provider = config.seal.as_ref().map(provider_of);
-    let gate = Gate::new(
+    let receiver = ForwardReceiver(Arc::clone(&slot)).service();
+    let provider = config.seal.as_ref().map(provider_from_config);
+    let gate = SealJoinGate::new(
         Arc::clone(&keys),
         provider.clone(),
         config.storage.join_token_required,
     );
     let node = Node::start(
         node_config(&config),
-        Arc::new(Observer {
+        Arc::new(StateObserver {
             keys: Arc::clone(&keys),
             revoked: Arc::clone(&revoked),
-            due: Arc::clone(&due),
+            wakeup: Arc::clone(&wakeup),
             rates: Arc::clone(&rates),
-            credential_ended: Box::new(move || ended.ended()),
+            on_revocation_queued: Box::new(move || handle.notify_queued()),
         }),
         Arc::new(gate),
         Routes::new(receiver),
@@ -303,7 +304,7 @@ async fn run_logged(
         provider.clone(),
     ));
     sealer.check_stanza().map_err(RunError::Seal)?;
-    let share_rate = Arc::new(ShareRate::default());
+    let share_rate = Arc::new(ShareRateLimiter::default());
     let audit = Arc::new(Audit::default());
     audit.configure(config.audit.clone()).await;
     let attempts = Attempts::new(state.clone(), provider, Arc::clone(&share_rate));
@@ -329,7 +330,7 @@ async fn run_logged(
     let services = Arc::new(Services {
         pipeline: Arc::clone(&pipeline),
         streams: Streams::default(),
-        saves: Saves::default(),
+        saves: SnapshotSaver::default(),
     });
 
     // From here on, a signal triggers a graceful shutdown.
@@ -346,30 +347,30 @@ async fn run_logged(
         {
             let expiration = Expiration {
                 state: state.clone(),
-                due,
+                wakeup,
                 metrics: pipeline.instance.metrics.expiration.clone(),
                 problems: Arc::clone(&problems),
             };
             let state = state.clone();
-            move |end| {
+            move |deactivated| {
                 // Rekey and generate-root attempts are discarded when this node stops being active.
-                let (attempts, ended) = (attempts.clone(), end.clone());
+                let (attempts, handle) = (attempts.clone(), deactivated.clone());
                 tokio::spawn(async move {
-                    ended.cancelled().await;
+                    handle.cancelled().await;
                     attempts.clear();
                 });
-                versions::start(state.clone(), end.clone());
-                rotation::start(state.clone(), Arc::clone(&problems), end.clone());
-                credentials::start(state.clone(), Arc::clone(&credentials), end.clone());
-                orphans::start(state.clone(), Arc::clone(&credentials), end.clone());
-                passwords::start(state.clone(), Arc::clone(&credentials), end.clone());
-                periodic::start(state.clone(), Arc::clone(&credentials), end.clone());
-                expiration::start(expiration.clone(), end);
+                versions::start(state.clone(), deactivated.clone());
+                rotation::start(state.clone(), Arc::clone(&problems), deactivated.clone());
+                credentials::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
+                orphans::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
+                passwords::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
+                periodic::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
+                expiration::start(expiration.clone(), deactivated);
             }
         },
         stop.clone(),
     ));
-    let (watched, of) = (Arc::clone(&keys), node.clone());
+    let (watched, watched_node) = (Arc::clone(&keys), node.clone());
     let stopped = stop.clone();
     tasks.spawn(async move {
         // When the keys are lost, the store keeps running as on any sealed node.
@@ -378,17 +379,17 @@ async fn run_logged(
                 watched.lost().await;
                 // The node may have been unsealed with other keys in the meantime.
                 if watched.is_sealed() {
-                    of.set_unsealed(false).await;
+                    watched_node.set_unsealed(false).await;
                 }
             }
         };
         stopped.run_until_cancelled(follow).await;
     });
-    let opener = Arc::clone(&sealer);
+    let unsealer = Arc::clone(&sealer);
     let stopped = stop.clone();
     tasks.spawn(async move {
         stopped
-            .run_until_cancelled(opener.auto_unseal(&seal_problems))
+            .run_until_cancelled(unsealer.auto_unseal(&seal_problems))
             .await;
     });
     let joiner = Arc::clone(&sealer);
@@ -405,7 +406,7 @@ async fn run_logged(
         dev::set_up(&sealer, &pipeline, &config, dev).await?;
     }
 
-    let mut reload = Reload {
+    let mut reload = Reloader {
         paths,
         config,
         logs,
@@ -416,9 +417,9 @@ async fn run_logged(
     let result = until_stopped(signals, &node, &mut reload).await;
     tracing::info!("server is shutting down");
     // Transfer leadership first, while peers and clients are still served. Then drain requests.
-    let _ = timeout(HAND_OVER_WAIT, node.hand_over(None)).await;
+    let _ = timeout(LEADERSHIP_TRANSFER_TIMEOUT, node.hand_over(None)).await;
     services.streams.close();
-    let listeners = reload.listeners.into_iter().map(ServedListener::let_go);
+    let listeners = reload.listeners.into_iter().map(RunningListener::close);
     let listeners: Vec<_> = listeners.collect();
     stop.cancel();
     for listener in listeners {
@@ -438,7 +439,7 @@ async fn listen(
     metrics: &Arc<Metrics>,
     stop: &CancellationToken,
     tasks: &mut JoinSet<()>,
-) -> Result<Vec<ServedListener>, RunError> {
+) -> Result<Vec<RunningListener>, RunError> {
     let build = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
     let mut methods = Methods::default();
     for set in [
@@ -456,14 +457,14 @@ async fn listen(
         metrics: Arc::clone(metrics),
         methods: Arc::new(methods),
         bodies: BodyBudget::default(),
-        operators: Operators::new({
+        operators: OperatorMatcher::new({
             let pipeline = Arc::clone(&services.pipeline);
-            move |headers, extensions| pipeline.is_of_root(headers, extensions)
+            move |headers, extensions| pipeline.has_root_token(headers, extensions)
         }),
-        refuse_http: http::refusal_reply,
+        http_error: http::error_response,
     };
     let (state, watched) = watch::channel(HealthState::default());
-    let health = HealthService::new(watched, Arc::new(Probe(node.clone())), stop.clone());
+    let health = HealthService::new(watched, Arc::new(NodeDiskProbe(node.clone())), stop.clone());
     let health = health.map_err(|source| RunError::Io {
         what: "start the disk probe",
         source,
@@ -472,15 +473,15 @@ async fn listen(
     for listener in &config.listeners {
         let bound = ClientListener::bind(&listener.edge).await?;
         tracing::info!(address = %bound.address(), "listening for client requests");
-        let others = grpc::reflection().map_err(|error| build(&error))?;
-        let others = others.add_service(health.clone().into_server());
+        let extra_services = grpc::reflection().map_err(|error| build(&error))?;
+        let extra_services = extra_services.add_service(health.clone().into_server());
         let router = ApiRouter::new(
             Arc::clone(services),
-            others,
+            extra_services,
             listener.unauthenticated_access,
         );
         let address = listener.edge.address.clone();
-        let served = ServedListener::start(address, bound, router, edge.clone(), stop.clone());
+        let served = RunningListener::start(address, bound, router, edge.clone(), stop.clone());
         listeners.push(served.map_err(|source| RunError::Io {
             what: "start the client listener",
             source,
@@ -504,10 +505,10 @@ async fn listen(
             })?;
         tasks.spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));
     }
-    let look = look_after(Arc::clone(&services.pipeline.instance), state);
+    let monitor = monitor_node(Arc::clone(&services.pipeline.instance), state);
     let stop = stop.clone();
     tasks.spawn(async move {
-        stop.run_until_cancelled(look).await;
+        stop.run_until_cancelled(monitor).await;
     });
     Ok(listeners)
 }

@@ -3,7 +3,7 @@
 use std::{env, fmt::Write, fs, path::Path};
 
 use tenure_agent::config::keys as agent;
-use tenure_edge::config::keys::{self, Foreign, Key, Table, Takes};
+use tenure_edge::config::keys::{self, ConfigKey, KeyTable, UnsupportedKey, ValueType};
 use tenure_server::config::keys::{TABLES, VARIABLES};
 
 use crate::WRITE;
@@ -68,44 +68,51 @@ and column.
 /// reads, in every test that loads a configuration.
 #[test]
 fn every_key_is_documented() {
-    let mut wanted = HEAD.to_owned();
-    TABLES.iter().for_each(|table| describe(table, &mut wanted));
-    wanted.push_str(
+    let mut expected = HEAD.to_owned();
+    TABLES
+        .iter()
+        .for_each(|table| describe(table, &mut expected));
+    expected.push_str(
         "\n## Environment variables\n\nEach variable can be prefixed with `TENURE_`, `BAO_` \
          or `VAULT_`. The first non-empty one, in that order, is used.\n\n| Variable | \
          Overrides |\n|---|---|\n",
     );
     for variable in VARIABLES {
         writeln!(
-            wanted,
+            expected,
             "| `TENURE_{}` | `{}` |",
             variable.name, variable.key
         )
         .unwrap();
     }
-    wanted.push_str(
+    expected.push_str(
         "| `VAULT_TOKEN`, `BAO_TOKEN` | `seal \"transit\": token`, only if that key is not \
          set |\n",
     );
-    foreign(TABLES, &mut wanted);
-    is_kept("docs/configuration.md", &wanted);
+    describe_unsupported(TABLES, &mut expected);
+    assert_up_to_date("docs/configuration.md", &expected);
 
-    let (mut wanted, tables) = (AGENT_HEAD.to_owned(), agent::tables());
-    tables.iter().for_each(|table| describe(table, &mut wanted));
-    foreign(&tables, &mut wanted);
-    is_kept("docs/agent-configuration.md", &wanted);
+    let (mut expected, tables) = (AGENT_HEAD.to_owned(), agent::tables());
+    tables
+        .iter()
+        .for_each(|table| describe(table, &mut expected));
+    describe_unsupported(&tables, &mut expected);
+    assert_up_to_date("docs/agent-configuration.md", &expected);
 }
 
-fn is_kept(name: &str, wanted: &str) {
+fn assert_up_to_date(name: &str, expected: &str) {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name);
     if env::var_os(WRITE).is_some() {
-        fs::write(&page, wanted).unwrap();
+        fs::write(&page, expected).unwrap();
     }
-    let kept = fs::read_to_string(&page).unwrap_or_default();
-    assert!(kept == wanted, "{name} is out of date: run `make docs`");
+    let current = fs::read_to_string(&page).unwrap_or_default();
+    assert!(
+        current == expected,
+        "{name} is out of date: run `make docs`"
+    );
 }
 
-fn describe(table: &Table, out: &mut String) {
+fn describe(table: &KeyTable, out: &mut String) {
     let title = match table.stanza {
         "" => "Top-level keys".to_owned(),
         stanza => format!("`{stanza}`"),
@@ -115,58 +122,64 @@ fn describe(table: &Table, out: &mut String) {
         return;
     }
     out.push_str("\n| Key | Type | Default | Description |\n|---|---|---|---|\n");
-    for Key {
+    for ConfigKey {
         name,
-        takes,
+        value_type: takes,
         default,
-        meaning,
+        description: meaning,
     } in table.keys
     {
         let takes = match takes {
-            Takes::Flag => "true or false".to_owned(),
-            Takes::Number(min, max) => format!("number, {min} to {max}"),
-            Takes::Duration(min, max) => {
+            ValueType::Flag => "true or false".to_owned(),
+            ValueType::Number(min, max) => format!("number, {min} to {max}"),
+            ValueType::Duration(min, max) => {
                 format!(
                     "duration, {} to {}",
                     keys::duration(*min),
                     keys::duration(*max)
                 )
             }
-            Takes::Text(what) => (*what).to_owned(),
-            Takes::Stanza => "stanza".to_owned(),
+            ValueType::Text(label) => (*label).to_owned(),
+            ValueType::Stanza => "stanza".to_owned(),
         };
         writeln!(out, "| `{name}` | {takes} | {} | {meaning} |", default()).unwrap();
     }
 }
 
 /// Appends the table of unsupported Vault and OpenBao keys.
-fn foreign(tables: &[&Table], out: &mut String) {
+fn describe_unsupported(tables: &[&KeyTable], out: &mut String) {
     out.push_str(
         "\n## Unsupported Vault and OpenBao keys\n\n| Key | Stanza | Result | Reason or \
          alternative |\n|---|---|---|---|\n",
     );
-    let mut told = Vec::new();
-    let word = |table: &Table| table.stanza.split(' ').next().unwrap_or_default();
+    let mut written_rows = Vec::new();
+    let stanza_name = |table: &KeyTable| table.stanza.split(' ').next().unwrap_or_default();
     for table in tables {
-        for (name, what) in table.foreign {
-            let mut alike = tables.iter().filter(|other| word(other) == word(table));
-            let is_of_another = alike.any(|other| other.key(name).is_some());
-            let place = match word(table) {
+        for (name, label) in table.unsupported {
+            let mut same_stanza = tables
+                .iter()
+                .filter(|other| stanza_name(other) == stanza_name(table));
+            let supported_by_sibling = same_stanza.any(|other| other.key(name).is_some());
+            let location = match stanza_name(table) {
                 "" => "top level".to_owned(),
-                _ if is_of_another => format!("`{}`", table.stanza),
-                place => place.to_owned(),
+                _ if supported_by_sibling => format!("`{}`", table.stanza),
+                location => location.to_owned(),
             };
-            let (happens, why) = match what {
-                Foreign::Ignored(why) => ("warning".to_owned(), why),
-                Foreign::Refused(why) => ("error".to_owned(), why),
-                Foreign::RefusedUnlessFalse(why) => ("error, unless false".to_owned(), why),
-                Foreign::RefusedUnless(same, why) => (format!("error, unless `{same}`"), why),
+            let (result, reason) = match label {
+                UnsupportedKey::Ignored(reason) => ("warning".to_owned(), reason),
+                UnsupportedKey::Rejected(reason) => ("error".to_owned(), reason),
+                UnsupportedKey::RejectedUnlessFalse(reason) => {
+                    ("error, unless false".to_owned(), reason)
+                }
+                UnsupportedKey::RejectedUnless(same, reason) => {
+                    (format!("error, unless `{same}`"), reason)
+                }
             };
-            let row = format!("| `{name}` | {place} | {happens} | {why} |\n");
+            let row = format!("| `{name}` | {location} | {result} | {reason} |\n");
             // Seal types share their unsupported keys, so skip duplicate rows.
-            if !told.contains(&row) {
+            if !written_rows.contains(&row) {
                 out.push_str(&row);
-                told.push(row);
+                written_rows.push(row);
             }
         }
     }

@@ -11,34 +11,34 @@ fn every_reason_is_in_the_table() {
         .filter_map(|line| line.trim().strip_prefix("ERROR_REASON_"))
         .filter_map(|line| line.split(' ').next())
         .collect();
-    let mut said = BTreeSet::new();
-    for folder in ["core/src", "edge/src", "server/src"] {
-        search(&root.join(folder), &mut said);
+    let mut used = BTreeSet::new();
+    for directory in ["core/src", "edge/src", "server/src"] {
+        search(&root.join(directory), &mut used);
     }
-    assert!(said.len() > 60, "found only {} reasons", said.len());
-    let missing: Vec<_> = (said.iter())
+    assert!(used.len() > 60, "found only {} reasons", used.len());
+    let missing: Vec<_> = (used.iter())
         .filter(|reason| !table.contains(reason.as_str()))
         .collect();
     assert!(missing.is_empty(), "not in errors.proto: {missing:?}");
 }
 
-fn search(folder: &Path, said: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn search(directory: &Path, used: &mut BTreeSet<String>) {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         if path.is_dir() {
-            search(&path, said);
+            search(&path, used);
         } else if name.ends_with(".rs") {
             let source = fs::read_to_string(&path).unwrap();
-            let shown = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
-            said.extend(reasons(shown));
+            let product_code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+            used.extend(reasons(product_code));
         }
     }
 }
 
 /// Returns the strings that follow a gRPC code (`Code::X, "REASON"`) or that a `fn reason` returns.
 fn reasons(source: &str) -> BTreeSet<String> {
-    let gives = source.contains("fn reason(");
+    let has_reason_fn = source.contains("fn reason(");
     let parts: Vec<_> = source.split('"').collect();
     let mut found = BTreeSet::new();
     for pair in parts.windows(2) {
@@ -47,11 +47,11 @@ fn reasons(source: &str) -> BTreeSet<String> {
         if text.len() < 4 || !text.chars().all(upper) {
             continue;
         }
-        let of_code = before
+        let follows_code = before
             .strip_suffix(',')
             .and_then(|before| before.rsplit_once("Code::"))
             .is_some_and(|(_, name)| name.chars().all(char::is_alphanumeric));
-        if of_code || (gives && before.ends_with("=>")) {
+        if follows_code || (has_reason_fn && before.ends_with("=>")) {
             found.insert(text.to_owned());
         }
     }

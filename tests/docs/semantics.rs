@@ -48,11 +48,11 @@ const PAGES: [Page; 2] = [
 #[derive(Default)]
 struct Row {
     name: String,
-    says: String,
+    description: String,
     /// Each test's file, relative to the repository root, and its function name.
     tests: Vec<(String, String)>,
     differs: String,
-    left: String,
+    not_implemented: String,
 }
 
 struct Section {
@@ -70,35 +70,44 @@ fn every_row_has_its_tests() {
 fn check(page: &Page) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let sections = parse(&fs::read_to_string(root.join(page.rows)).unwrap());
-    let mut wrong = String::new();
+    let mut errors = String::new();
     for row in sections.iter().flat_map(|section| &section.rows) {
-        if row.tests.is_empty() == row.left.is_empty() {
-            writeln!(wrong, "{}: must have either tests or `left`, but not both", row.name).unwrap();
+        if row.tests.is_empty() == row.not_implemented.is_empty() {
+            writeln!(
+                errors,
+                "{}: must have either tests or `left`, but not both",
+                row.name
+            )
+            .unwrap();
         }
         for (file, test) in &row.tests {
             let source = fs::read_to_string(root.join(file)).unwrap_or_default();
             if !is_test(&source, test) {
-                writeln!(wrong, "{}: {file} has no test {test}", row.name).unwrap();
+                writeln!(errors, "{}: {file} has no test {test}", row.name).unwrap();
             }
         }
     }
-    assert!(wrong.is_empty(), "{}:\n{wrong}", page.rows);
+    assert!(errors.is_empty(), "{}:\n{errors}", page.rows);
 
-    let (file, wanted) = (root.join(page.file), render(page, &sections));
+    let (file, expected) = (root.join(page.file), render(page, &sections));
     if env::var_os(WRITE).is_some() {
-        fs::write(&file, &wanted).unwrap();
+        fs::write(&file, &expected).unwrap();
     }
-    let kept = fs::read_to_string(&file).unwrap_or_default();
-    assert!(kept == wanted, "{} is out of date: run `make docs`", page.file);
+    let current = fs::read_to_string(&file).unwrap_or_default();
+    assert!(
+        current == expected,
+        "{} is out of date: run `make docs`",
+        page.file
+    );
 }
 
 /// Docs refer to source files by name, so a moved file must not leave a stale reference.
 #[test]
-fn files_that_documents_name_are_there() {
+fn source_files_named_in_docs_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut files = Vec::new();
     list(&root, &mut files);
-    let mut gone = String::new();
+    let mut missing = String::new();
     for document in files.iter().filter(|file| file.ends_with(".md")) {
         let text = fs::read_to_string(document).unwrap();
         let words = text.split(|c: char| c.is_whitespace() || "`(),".contains(c));
@@ -106,16 +115,16 @@ fn files_that_documents_name_are_there() {
         for name in named {
             let end = format!("/{}", name.trim_start_matches("../"));
             if !files.iter().any(|file| file.ends_with(&end)) {
-                writeln!(gone, "{document}: {name}").unwrap();
+                writeln!(missing, "{document}: {name}").unwrap();
             }
         }
     }
-    assert!(gone.is_empty(), "these files do not exist:\n{gone}");
+    assert!(missing.is_empty(), "these files do not exist:\n{missing}");
 }
 
 /// Collects the project's files under a directory.
-fn list(folder: &Path, files: &mut Vec<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn list(directory: &Path, files: &mut Vec<String>) {
+    for entry in fs::read_dir(directory).unwrap() {
         let (path, name) = {
             let entry = entry.unwrap();
             (entry.path(), entry.file_name())
@@ -187,9 +196,9 @@ fn parse(text: &str) -> Vec<Section> {
         } else if let Some(text) = line.strip_prefix("differs: ") {
             append(&mut row.differs, text);
         } else if let Some(text) = line.strip_prefix("left: ") {
-            append(&mut row.left, text);
+            append(&mut row.not_implemented, text);
         } else {
-            append(&mut row.says, line);
+            append(&mut row.description, line);
         }
     }
     sections
@@ -205,18 +214,24 @@ fn render(page: &Page, sections: &[Section]) -> String {
         )
         .unwrap();
         for row in &section.rows {
-            let mut says = row.says.clone();
+            let mut description = row.description.clone();
             if !row.differs.is_empty() {
-                write!(says, " *Differs:* {}", row.differs).unwrap();
+                write!(description, " *Differs:* {}", row.differs).unwrap();
             }
-            if !row.left.is_empty() {
-                write!(says, " *Not yet:* {}", row.left).unwrap();
+            if !row.not_implemented.is_empty() {
+                write!(description, " *Not yet:* {}", row.not_implemented).unwrap();
             }
             let tests: Vec<_> = (row.tests.iter())
                 .map(|(file, name)| format!("`{name}` ([{file}](../{file}))"))
                 .collect();
-            let (name, says) = (&row.name, says.replace('|', "\\|"));
-            writeln!(out, "| {name} | {} | {} |", says.trim(), tests.join(", ")).unwrap();
+            let (name, description) = (&row.name, description.replace('|', "\\|"));
+            writeln!(
+                out,
+                "| {name} | {} | {} |",
+                description.trim(),
+                tests.join(", ")
+            )
+            .unwrap();
         }
     }
     out

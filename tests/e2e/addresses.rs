@@ -1,23 +1,29 @@
 //! Nodes that restart with new addresses: all at once, one at a time, and in a single-node cluster.
 
 use tenure_client::proto::SealStatus;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, Traffic, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
+};
 
-use crate::{ensure, make, run, start, text, three, wish};
+use crate::{create_token, ensure, run, start, text, three_nodes, token_request};
 
 /// Waits until the membership lists every node's current addresses.
 async fn wait_listed(cluster: &ServerCluster) -> Outcome<()> {
-    until("the membership has the new addresses", SOON, async || {
-        let members = cluster.members().await?.members;
-        for node in &cluster.nodes {
-            let member = members.iter().find(|member| member.name == node.name);
-            let member = member.ok_or_else(|| format!("{} is not a member", node.name))?;
-            let fits =
-                member.peer_address == node.peer.to_string() && member.api_address == node.url();
-            ensure(fits, || format!("{member:?}"))?;
-        }
-        Ok::<(), String>(())
-    })
+    wait_until(
+        "the membership has the new addresses",
+        WAIT_TIMEOUT,
+        async || {
+            let members = cluster.members().await?.members;
+            for node in &cluster.nodes {
+                let member = members.iter().find(|member| member.name == node.name);
+                let member = member.ok_or_else(|| format!("{} is not a member", node.name))?;
+                let matches = member.peer_address == node.peer.to_string()
+                    && member.api_address == node.url();
+                ensure(matches, || format!("{member:?}"))?;
+            }
+            Ok::<(), String>(())
+        },
+    )
     .await
 }
 
@@ -26,10 +32,10 @@ async fn wait_listed(cluster: &ServerCluster) -> Outcome<()> {
 #[test]
 fn all_nodes_move_at_once() {
     run("addresses::all_nodes_move_at_once", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let (token, _) = make(&cluster.client()?, wish("before")).await?;
+        let mut cluster = three_nodes(scenario).await?;
+        let (token, _) = create_token(&cluster.client()?, token_request("before")).await?;
         for index in 0..3 {
-            cluster.move_away(index)?;
+            cluster.change_addresses(index)?;
         }
         for index in 0..3 {
             cluster.restart(index).await?;
@@ -37,56 +43,57 @@ fn all_nodes_move_at_once() {
         cluster.unseal_all().await?;
         cluster.wait_active().await?;
         for node in &cluster.nodes {
-            node.accepts(&token).await?;
+            node.ensure_accepts(&token).await?;
         }
-        make(&cluster.client()?, wish("after")).await?;
+        create_token(&cluster.client()?, token_request("after")).await?;
         wait_listed(&cluster).await
     });
 }
 
 /// A standby and then the leader change addresses. Each rejoins the cluster and serves requests.
 #[test]
-fn one_node_moves_after_the_other() {
-    run(
-        "addresses::nodes_move_one_at_a_time",
-        async |scenario| {
-            let mut cluster = three(scenario).await?;
-            for leads in [false, true] {
-                let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
-                traffic.wait_acked(50).await?;
-                let moving = match leads {
-                    true => cluster.wait_active().await?,
-                    false => cluster.standby().await?,
-                };
-                // The load only knows the old address, so stop it before the move.
-                let notes = traffic.finish().await?;
-                cluster.move_away(moving)?;
-                cluster.restart(moving).await?;
-                cluster.unseal(moving).await?;
-                cluster.wait_complete().await?;
-                notes.verify(&cluster, &[moving]).await?;
-                make(&cluster.root_at(moving)?, wish("through-the-moved")).await?;
-                wait_listed(&cluster).await?;
-            }
-            Ok(())
-        },
-    );
+fn nodes_move_one_at_a_time() {
+    run("addresses::nodes_move_one_at_a_time", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        for is_leader in [false, true] {
+            let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
+            traffic.wait_acked(50).await?;
+            let moving = match is_leader {
+                true => cluster.wait_active().await?,
+                false => cluster.standby().await?,
+            };
+            // The load only knows the old address, so stop it before the move.
+            let ledger = traffic.finish().await?;
+            cluster.change_addresses(moving)?;
+            cluster.restart(moving).await?;
+            cluster.unseal(moving).await?;
+            cluster.wait_converged().await?;
+            ledger.verify(&cluster, &[moving]).await?;
+            create_token(
+                &cluster.root_at(moving)?,
+                token_request("through-the-moved"),
+            )
+            .await?;
+            wait_listed(&cluster).await?;
+        }
+        Ok(())
+    });
 }
 
 /// A single node advertises its new addresses to clients and joining nodes as soon as it is ready.
 #[test]
-fn a_lone_node_moves() {
+fn single_node_moves() {
     run("addresses::single_node_moves", async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
-        cluster.move_away(0)?;
+        cluster.change_addresses(0)?;
         cluster.restart(0).await?;
         cluster.unseal(0).await?;
         let node = cluster.node(0)?;
         let status: SealStatus = node.status().await.map_err(text)?;
         let ha = status.ha.ok_or("the status has no HA information")?;
-        let fits =
+        let matches =
             ha.leader_address == node.url() && ha.leader_cluster_address == node.peer.to_string();
-        ensure(fits, || format!("{ha:?}"))?;
+        ensure(matches, || format!("{ha:?}"))?;
         wait_listed(&cluster).await
     });
 }

@@ -10,14 +10,16 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use tenure_client::proto::{InitRequest, RekeyTarget, StartRekeyRequest};
 use tenure_client::{Code, Health};
-use tenure_tests::server_cluster::{Keys, Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Keys, Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 use tokio::net::TcpListener;
 
 use crate::http_client::Http;
-use crate::{ALL, ensure, http_stub, make, run, text, wish};
+use crate::{ALL, create_token, ensure, http_stub, run, text, token_request};
 
 /// A node retries an unavailable provider within this time.
-const AGAIN: Duration = Duration::from_secs(60);
+const UNSEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns options for a cluster with a static seal, whose key file is in `dir`.
 pub fn with_key_file(dir: &std::path::Path, nodes: usize) -> Outcome<ServerOptions> {
@@ -40,7 +42,7 @@ fn init_request(recovery_shares: u32, recovery_threshold: u32) -> InitRequest {
 }
 
 /// Initializes the first node and waits until all nodes have unsealed themselves.
-pub async fn found(cluster: &mut ServerCluster) -> Outcome<Keys> {
+pub async fn init_auto_unsealed(cluster: &mut ServerCluster) -> Outcome<Keys> {
     let client = cluster.node(0)?.client();
     let before = client.seal_status().await.map_err(text)?;
     ensure(before.recovery_seal && before.sealed, || {
@@ -55,47 +57,47 @@ pub async fn found(cluster: &mut ServerCluster) -> Outcome<Keys> {
         let code = client.init_with(bad).await.err().map(|error| error.code());
         ensure(code == Some(Code::InvalidArgument), || format!("{code:?}"))?;
     }
-    let made = client.init_with(init_request(3, 2)).await.map_err(text)?;
+    let initialized = client.init_with(init_request(3, 2)).await.map_err(text)?;
     ensure(
-        made.shares.is_empty() && made.recovery_shares.len() == 3,
+        initialized.shares.is_empty() && initialized.recovery_shares.len() == 3,
         || "expected three recovery shares and no unseal shares".into(),
     )?;
     let keys = Keys {
-        shares: made
+        shares: initialized
             .recovery_shares
             .iter()
             .map(|share| share.to_vec())
             .collect(),
         threshold: 2,
-        root: made.root_token,
+        root: initialized.root_token,
     };
     cluster.keys = Some(keys.clone());
     for node in &cluster.nodes {
         node.wait_health("tenure.ready", Health::Serving).await?;
     }
-    cluster.wait_complete().await?;
+    cluster.wait_converged().await?;
     Ok(keys)
 }
 
 /// Three nodes join and unseal themselves, also after all are killed or an operator seals one.
 /// Recovery shares cannot unseal, but they can generate a root token and can be rekeyed.
 #[test]
-fn a_cluster_with_a_key_file_opens_itself() {
+fn cluster_with_a_static_seal_unseals_itself() {
     run(
-        "auto_unseal::cluster_with_a_static_seal_unseals_itself",
+        "auto_unseal::cluster_with_a_static_seal",
         async |scenario| {
             let options = with_key_file(scenario.dir(), 3)?;
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            let keys = found(&mut cluster).await?;
-            let (token, _) = make(&cluster.client()?, root_child("kept")).await?;
+            let keys = init_auto_unsealed(&mut cluster).await?;
+            let (token, _) = create_token(&cluster.client()?, root_child("kept")).await?;
             let status = cluster.node(1)?.status().await.map_err(text)?;
             ensure(
                 status.r#type == "static" && (status.shares, status.threshold) == (3, 2),
                 || format!("{status:?}"),
             )?;
-            scenario.say("three nodes unsealed themselves");
-            a_new_root_key(&cluster, &keys).await?;
+            scenario.log("three nodes unsealed themselves");
+            rekey_root_key(&cluster, &keys).await?;
 
             for node in &mut cluster.nodes {
                 node.kill();
@@ -104,23 +106,23 @@ fn a_cluster_with_a_key_file_opens_itself() {
                 cluster.restart(index).await?;
             }
             for node in &cluster.nodes {
-                node.accepts(&token).await?;
+                node.ensure_accepts(&token).await?;
             }
-            cluster.wait_complete().await?;
-            scenario.say("all nodes unsealed after a restart");
+            cluster.wait_converged().await?;
+            scenario.log("all nodes unsealed after a restart");
 
             let active = cluster.wait_active().await?;
             cluster.root_at(active)?.seal().await.map_err(text)?;
             // Submitting a recovery share to `unseal` has no effect.
-            let given = cluster.node(active)?.client().unseal(&keys.shares[0]).await;
-            given.map_err(text)?;
+            let submitted = cluster.node(active)?.client().unseal(&keys.shares[0]).await;
+            submitted.map_err(text)?;
             cluster
                 .node(active)?
                 .wait_health("tenure.ready", Health::Serving)
                 .await?;
-            cluster.node(active)?.accepts(&token).await?;
+            cluster.node(active)?.ensure_accepts(&token).await?;
 
-            recovery_shares(&cluster, &keys).await
+            rekey_recovery_shares(&cluster, &keys).await
         },
     );
 }
@@ -128,13 +130,13 @@ fn a_cluster_with_a_key_file_opens_itself() {
 fn root_child(name: &str) -> tenure_client::proto::CreateTokenRequest {
     tenure_client::proto::CreateTokenRequest {
         policies: vec!["default".to_owned()],
-        ..wish(name)
+        ..token_request(name)
     }
 }
 
 /// A quorum of recovery shares replaces the root key. The provider protects that key, so no shares
 /// are returned. The caller then checks that nodes auto-unseal with it.
-async fn a_new_root_key(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
+async fn rekey_root_key(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
     let (client, target) = (cluster.client()?, RekeyTarget::Root);
     for shares in [2, 5] {
         let plan = StartRekeyRequest {
@@ -146,20 +148,23 @@ async fn a_new_root_key(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
         let code = code.map(|error| error.code());
         ensure(code == Some(Code::InvalidArgument), || format!("{code:?}"))?;
     }
-    let begun = client.start_rekey(StartRekeyRequest::default()).await;
-    let begun = begun.map_err(text)?;
-    ensure(begun.required == 2, || format!("{begun:?}"))?;
-    let mut made = None;
+    let attempt = client.start_rekey(StartRekeyRequest::default()).await;
+    let attempt = attempt.map_err(text)?;
+    ensure(attempt.required == 2, || format!("{attempt:?}"))?;
+    let mut last_update = None;
     for share in keys.quorum() {
-        let given = client.update_rekey(target, &begun.nonce, share).await;
-        made = Some(given.map_err(text)?);
+        let submitted = client.update_rekey(target, &attempt.nonce, share).await;
+        last_update = Some(submitted.map_err(text)?);
     }
-    let made = made.filter(|answer| answer.complete && answer.shares.is_empty());
-    ensure(made.is_some(), || "the root key wasn't replaced".into())
+    let last_update =
+        last_update.filter(|response| response.complete && response.shares.is_empty());
+    ensure(last_update.is_some(), || {
+        "the root key wasn't replaced".into()
+    })
 }
 
 /// Rekeys the recovery shares, and checks that only the new ones can generate a root token.
-async fn recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
+async fn rekey_recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
     let client = cluster.client()?;
     let plan = |target: RekeyTarget| StartRekeyRequest {
         target: target.into(),
@@ -168,27 +173,27 @@ async fn recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
         ..StartRekeyRequest::default()
     };
     let target = RekeyTarget::Recovery;
-    let begun = client.start_rekey(plan(target)).await.map_err(text)?;
+    let attempt = client.start_rekey(plan(target)).await.map_err(text)?;
     let mut new = Vec::new();
     for share in keys.quorum() {
-        let given = client.update_rekey(target, &begun.nonce, share).await;
-        new = given.map_err(text)?.shares;
+        let submitted = client.update_rekey(target, &attempt.nonce, share).await;
+        new = submitted.map_err(text)?.shares;
     }
     ensure(new.len() == 2, || "no new recovery shares".into())?;
-    let begun = client.start_generate_root("").await.map_err(text)?;
-    let nonce = begun.status.ok_or("no status")?.nonce;
-    let mut refused = None;
+    let attempt = client.start_generate_root("").await.map_err(text)?;
+    let nonce = attempt.status.ok_or("no status")?.nonce;
+    let mut rejection = None;
     for share in keys.quorum() {
-        let given = client.update_generate_root(&nonce, share).await;
-        refused = given.err().map(|error| error.code());
+        let submitted = client.update_generate_root(&nonce, share).await;
+        rejection = submitted.err().map(|error| error.code());
     }
-    ensure(refused == Some(Code::InvalidArgument), || {
-        format!("old recovery shares: {refused:?}")
+    ensure(rejection == Some(Code::InvalidArgument), || {
+        format!("old recovery shares: {rejection:?}")
     })?;
     let mut complete = false;
     for share in &new {
-        let given = client.update_generate_root(&nonce, share).await;
-        complete = given.map_err(text)?.complete;
+        let submitted = client.update_generate_root(&nonce, share).await;
+        complete = submitted.map_err(text)?.complete;
     }
     ensure(complete, || "no root token".into())
 }
@@ -196,15 +201,15 @@ async fn recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
 /// Rotates the provider's key. The node unseals with the old key set as `previous_key`, and
 /// afterwards needs only the new key. Without the stanza, it fails to start and logs why.
 #[test]
-fn the_key_of_the_provider_changes() {
+fn static_seal_key_can_be_rotated() {
     run(
         "auto_unseal::static_seal_key_can_be_rotated",
         async |scenario| {
             let options = with_key_file(scenario.dir(), 1)?;
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            found(&mut cluster).await?;
-            let (token, _) = make(&cluster.client()?, root_child("kept")).await?;
+            init_auto_unsealed(&mut cluster).await?;
+            let (token, _) = create_token(&cluster.client()?, root_child("kept")).await?;
             let (old, new) = (
                 scenario.dir().join("unseal.key"),
                 scenario.dir().join("new.key"),
@@ -224,25 +229,31 @@ fn the_key_of_the_provider_changes() {
                 cluster.restart(0).await
             };
             restart(&mut cluster, &both).await?;
-            cluster.node(0)?.accepts(&token).await?;
-            until("the root key is encrypted with the new key", SOON, async || {
-                let log = log_of(&mut cluster)?;
-                ensure(log.contains("sealed anew by its provider"), || {
-                    "not yet".into()
-                })
-            })
+            cluster.node(0)?.ensure_accepts(&token).await?;
+            wait_until(
+                "the root key is encrypted with the new key",
+                WAIT_TIMEOUT,
+                async || {
+                    let log = first_node_log(&mut cluster)?;
+                    ensure(log.contains("sealed anew by its provider"), || {
+                        "not yet".into()
+                    })
+                },
+            )
             .await?;
             restart(&mut cluster, &format!("seal \"static\" {{\n{current}}}\n")).await?;
-            cluster.node(0)?.accepts(&token).await?;
-            scenario.say("the new key is sufficient to unseal");
+            cluster.node(0)?.ensure_accepts(&token).await?;
+            scenario.log("the new key is sufficient to unseal");
 
             // Without the stanza, the node logs an error and exits.
             cluster.node_mut(0)?.kill();
             cluster.options.top = String::new();
             cluster.launch(0)?;
-            let ended = cluster.node_mut(0)?.process()?.wait_exit(SOON)?;
-            ensure(!ended.success(), || "the node started without its seal stanza".into())?;
-            let log = log_of(&mut cluster)?;
+            let ended = cluster.node_mut(0)?.process()?.wait_exit(WAIT_TIMEOUT)?;
+            ensure(!ended.success(), || {
+                "the node started without its seal stanza".into()
+            })?;
+            let log = first_node_log(&mut cluster)?;
             ensure(log.contains("has no seal stanza"), || {
                 format!("the log does not mention the missing stanza: {log}")
             })
@@ -250,7 +261,7 @@ fn the_key_of_the_provider_changes() {
     );
 }
 
-pub fn log_of(cluster: &mut ServerCluster) -> Outcome<String> {
+pub fn first_node_log(cluster: &mut ServerCluster) -> Outcome<String> {
     let path = cluster.node_mut(0)?.process()?.stderr().to_owned();
     std::fs::read_to_string(path).map_err(text)
 }
@@ -258,7 +269,7 @@ pub fn log_of(cluster: &mut ServerCluster) -> Outcome<String> {
 /// A fake transit engine that "encrypts" with XOR.
 struct FakeTransit {
     address: SocketAddr,
-    away: Arc<AtomicBool>,
+    unavailable: Arc<AtomicBool>,
     renewals: Arc<AtomicU64>,
 }
 
@@ -269,17 +280,18 @@ impl FakeTransit {
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(text)?;
         let fake = Self {
             address: listener.local_addr().map_err(text)?,
-            away: Arc::default(),
+            unavailable: Arc::default(),
             renewals: Arc::default(),
         };
-        let (away, renewals) = (Arc::clone(&fake.away), Arc::clone(&fake.renewals));
+        let (unavailable, renewals) = (Arc::clone(&fake.unavailable), Arc::clone(&fake.renewals));
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                let (away, renewals) = (Arc::clone(&away), Arc::clone(&renewals));
+                let (unavailable, renewals) = (Arc::clone(&unavailable), Arc::clone(&renewals));
                 tokio::spawn(async move {
-                    if !away.load(Ordering::Relaxed) {
-                        let answer = |head: &str, body: &str| answer(head, body, &renewals);
-                        let _ = http_stub::serve(&mut stream, answer).await;
+                    if !unavailable.load(Ordering::Relaxed) {
+                        let respond =
+                            |head: &str, body: &str| transit_response(head, body, &renewals);
+                        let _ = http_stub::serve(&mut stream, respond).await;
                     }
                 });
             }
@@ -288,12 +300,16 @@ impl FakeTransit {
     }
 }
 
-fn answer(head: &str, body: &str, renewals: &AtomicU64) -> Outcome<(&'static str, String)> {
+fn transit_response(
+    head: &str,
+    body: &str,
+    renewals: &AtomicU64,
+) -> Outcome<(&'static str, String)> {
     let has_token = head.contains(&format!("x-vault-token: {TRANSIT_TOKEN}"));
-    let question: Value = serde_json::from_str(body).map_err(text)?;
-    let turned = |field: &str, prefix: &str| -> Option<Vec<u8>> {
-        let given = question[field].as_str()?.strip_prefix(prefix)?;
-        let bytes = STANDARD.decode(given).ok()?;
+    let request: Value = serde_json::from_str(body).map_err(text)?;
+    let xor_field = |field: &str, prefix: &str| -> Option<Vec<u8>> {
+        let input = request[field].as_str()?.strip_prefix(prefix)?;
+        let bytes = STANDARD.decode(input).ok()?;
         Some(bytes.into_iter().map(|byte| byte ^ 0x5a).collect())
     };
     let path = head.split(' ').nth(1).unwrap_or_default();
@@ -302,9 +318,9 @@ fn answer(head: &str, body: &str, renewals: &AtomicU64) -> Outcome<(&'static str
             renewals.fetch_add(1, Ordering::Relaxed);
             Some(json!({"auth": {"lease_duration": 3600}}))
         }
-        "/v1/keys/transit/encrypt/tenure" => turned("plaintext", "")
+        "/v1/keys/transit/encrypt/tenure" => xor_field("plaintext", "")
             .map(|c| json!({"data": {"ciphertext": format!("vault:v1:{}", STANDARD.encode(c))}})),
-        "/v1/keys/transit/decrypt/tenure" => turned("ciphertext", "vault:v1:")
+        "/v1/keys/transit/decrypt/tenure" => xor_field("ciphertext", "vault:v1:")
             .map(|p| json!({"data": {"plaintext": STANDARD.encode(p)}})),
         _ => None,
     };
@@ -320,9 +336,9 @@ fn answer(head: &str, body: &str, renewals: &AtomicU64) -> Outcome<(&'static str
 /// The transit engine is unavailable when the nodes restart. They serve health and seal status in
 /// the meantime, and unseal once it returns. No secret appears in their logs.
 #[test]
-fn a_transit_engine_that_is_away_at_the_start() {
+fn nodes_unseal_once_the_transit_engine_returns() {
     run(
-        "auto_unseal::nodes_unseal_once_the_transit_engine_returns",
+        "auto_unseal::nodes_unseal_once_the_transit",
         async |scenario| {
             let transit = FakeTransit::start().await?;
             let token = scenario.dir().join("transit.token");
@@ -336,25 +352,25 @@ fn a_transit_engine_that_is_away_at_the_start() {
             );
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            let keys = found(&mut cluster).await?;
-            let (kept, _) = make(&cluster.client()?, root_child("kept")).await?;
-            until("the token is renewed", SOON, async || {
+            let keys = init_auto_unsealed(&mut cluster).await?;
+            let (client_token, _) = create_token(&cluster.client()?, root_child("kept")).await?;
+            wait_until("the token is renewed", WAIT_TIMEOUT, async || {
                 ensure(transit.renewals.load(Ordering::Relaxed) > 0, || {
                     "not yet".into()
                 })
             })
             .await?;
-            transit.away.store(true, Ordering::Relaxed);
+            transit.unavailable.store(true, Ordering::Relaxed);
             for node in &mut cluster.nodes {
                 node.kill();
             }
             for index in ALL {
                 cluster.restart(index).await?;
             }
-            let mut http = Http::to(&cluster, 0, "").await?;
-            http.ask("GET", "sys/health", "").await?.must_be(503)?;
+            let mut http = Http::connect(&cluster, 0, "").await?;
+            http.request("GET", "sys/health", "").await?.must_be(503)?;
             let status = http
-                .ask("GET", "sys/seal-status", "")
+                .request("GET", "sys/seal-status", "")
                 .await?
                 .must_be(200)?
                 .json();
@@ -366,23 +382,27 @@ fn a_transit_engine_that_is_away_at_the_start() {
                 || status.to_string(),
             )?;
             // Recovery shares cannot unseal.
-            let given = cluster.node(0)?.client().unseal(&keys.shares[0]).await;
-            ensure(given.map_err(text)?.sealed, || {
+            let submitted = cluster.node(0)?.client().unseal(&keys.shares[0]).await;
+            ensure(submitted.map_err(text)?.sealed, || {
                 "a recovery share unsealed the node".into()
             })?;
-            transit.away.store(false, Ordering::Relaxed);
+            transit.unavailable.store(false, Ordering::Relaxed);
             for node in &cluster.nodes {
-                until("the nodes unseal themselves", AGAIN, async || {
-                    let status = node.status().await.map_err(text)?;
-                    ensure(!status.sealed, || "sealed".into())
-                })
+                wait_until(
+                    "the nodes unseal themselves",
+                    UNSEAL_RETRY_TIMEOUT,
+                    async || {
+                        let status = node.status().await.map_err(text)?;
+                        ensure(!status.sealed, || "sealed".into())
+                    },
+                )
                 .await?;
-                node.accepts(&kept).await?;
+                node.ensure_accepts(&client_token).await?;
             }
-            scenario.say("the nodes unsealed after the transit engine returned");
+            scenario.log("the nodes unsealed after the transit engine returned");
             // The provider also unseals a new node.
             let fourth = cluster.add_node().await?;
-            cluster.node(fourth)?.accepts(&kept).await?;
+            cluster.node(fourth)?.ensure_accepts(&client_token).await?;
             let secrets = [
                 TRANSIT_TOKEN.to_owned(),
                 hex::encode(&keys.shares[0]),

@@ -5,55 +5,63 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tenure_client::Secret;
 use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
-use crate::{ALL, ensure, make, run, seconds, start, text, wish, write_service_policy};
+use crate::{
+    ALL, create_token, ensure, run, seconds, start, text, token_request, write_service_policy,
+};
 
 const DAY_MS: i64 = 86_400_000;
 /// A TTL that is longer than the test but far shorter than a day.
-const LIFE: i64 = 600;
+const TTL_SECONDS: i64 = 600;
 /// The most of that TTL that a test run may consume.
-const USED: i64 = 120;
+const MAX_ELAPSED_SECONDS: i64 = 120;
 
 /// Detects cluster time that follows the fastest voter's clock, which would expire the ten-minute
 /// token, or the node's own clock.
 #[test]
-fn one_clock_a_day_off() {
-    run("clock::one_clock_skewed_by_a_day_changes_no_ttl", async |scenario| {
+fn one_clock_skewed_by_a_day_changes_no_ttl() {
+    run("clock::one_clock_skewed_by_a_day", async |scenario| {
         let options = ServerOptions {
             clocks: true,
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
-        let (token, _) = make(&cluster.client()?, life("early")).await?;
-        let lease = grant(&cluster, 0, LIFE).await?;
+        let (token, _) = create_token(&cluster.client()?, long_token_request("early")).await?;
+        let lease = grant(&cluster, 0, TTL_SECONDS).await?;
         for days in [1, -1] {
-            for of_active in [false, true] {
+            for skew_active in [false, true] {
                 let active = cluster.wait_active().await?;
-                let wrong = if of_active { active } else { (active + 1) % 3 };
-                let what = format!("node {wrong} {days} day off, active {active}");
-                cluster.node(wrong)?.shift_clock(days * DAY_MS)?;
-                knows_its_skew(&cluster, wrong, days).await?;
-                if of_active {
+                let skewed = if skew_active {
+                    active
+                } else {
+                    (active + 1) % 3
+                };
+                let label = format!("node {skewed} {days} day off, active {active}");
+                cluster.node(skewed)?.shift_clock(days * DAY_MS)?;
+                wait_for_reported_skew(&cluster, skewed, days).await?;
+                if skew_active {
                     // A leader with a skewed clock must step down.
-                    until("another node is active", SOON, async || {
+                    wait_until("another node is active", WAIT_TIMEOUT, async || {
                         let now = cluster.wait_active().await?;
-                        ensure(now != wrong, || "it is active still".into())
+                        ensure(now != skewed, || "it is active still".into())
                     })
                     .await?;
                 }
-                nothing_moved(&cluster, &token, &lease)
+                check_ttls_unchanged(&cluster, &token, &lease)
                     .await
-                    .map_err(|why| format!("{what}: {why}"))?;
-                what_is_due_ends(&cluster, wrong)
+                    .map_err(|reason| format!("{label}: {reason}"))?;
+                check_short_lease_expires(&cluster, skewed)
                     .await
-                    .map_err(|why| format!("{what}: {why}"))?;
-                cluster.node(wrong)?.shift_clock(0)?;
-                knows_its_skew(&cluster, wrong, 0).await?;
-                scenario.say(what);
+                    .map_err(|reason| format!("{label}: {reason}"))?;
+                cluster.node(skewed)?.shift_clock(0)?;
+                wait_for_reported_skew(&cluster, skewed, 0).await?;
+                scenario.log(label);
             }
         }
-        nothing_moved(&cluster, &token, &lease).await
+        check_ttls_unchanged(&cluster, &token, &lease).await
     });
 }
 
@@ -61,118 +69,115 @@ fn one_clock_a_day_off() {
 /// unaffected, even if cluster time started from the wrong clock. Downtime during a restart counts
 /// towards them.
 #[test]
-fn a_clock_that_was_ahead_changes_no_life() {
-    run(
-        "clock::correcting_a_fast_clock_changes_no_ttl",
-        async |scenario| {
-            let options = ServerOptions {
-                clocks: true,
-                ..ServerOptions::new(1)?
-            };
-            let mut cluster =
-                ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            let hour = DAY_MS / 24;
-            cluster.node(0)?.shift_clock(hour)?;
-            cluster.init(1, 1).await?;
-            cluster.unseal(0).await?;
-            cluster.wait_active().await?;
-            write_service_policy(&cluster).await?;
-            cluster.node(0)?.shift_clock(0)?;
-            lives_as_long_as_it_should(&cluster, "cluster time is an hour ahead").await?;
-            let (long, _) = make(&cluster.client()?, life("long")).await?;
-            let short = CreateTokenRequest {
-                ttl: seconds(3),
-                ..life("short")
-            };
-            let (short, _) = make(&cluster.client()?, short).await?;
-            cluster.node_mut(0)?.kill();
-            tokio::time::sleep(Duration::from_secs(4)).await;
-            cluster.restart(0).await?;
-            cluster.unseal(0).await?;
-            cluster.wait_active().await?;
-            cluster.node(0)?.refuses(&short).await?;
-            lives_as_long_as_it_should(&cluster, "after a restart").await?;
+fn correcting_a_fast_clock_changes_no_ttl() {
+    run("clock::correcting_a_fast_clock_changes", async |scenario| {
+        let options = ServerOptions {
+            clocks: true,
+            ..ServerOptions::new(1)?
+        };
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        let hour = DAY_MS / 24;
+        cluster.node(0)?.shift_clock(hour)?;
+        cluster.init(1, 1).await?;
+        cluster.unseal(0).await?;
+        cluster.wait_active().await?;
+        write_service_policy(&cluster).await?;
+        cluster.node(0)?.shift_clock(0)?;
+        check_token_lifetime(&cluster, "cluster time is an hour ahead").await?;
+        let (long, _) = create_token(&cluster.client()?, long_token_request("long")).await?;
+        let short = CreateTokenRequest {
+            ttl: seconds(3),
+            ..long_token_request("short")
+        };
+        let (short, _) = create_token(&cluster.client()?, short).await?;
+        cluster.node_mut(0)?.kill();
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        cluster.restart(0).await?;
+        cluster.unseal(0).await?;
+        cluster.wait_active().await?;
+        cluster.node(0)?.ensure_rejects(&short).await?;
+        check_token_lifetime(&cluster, "after a restart").await?;
 
-            cluster.node(0)?.shift_clock(2 * hour)?;
-            lives_as_long_as_it_should(&cluster, "the clock is wrong again").await?;
-            cluster.node(0)?.shift_clock(0)?;
-            lives_as_long_as_it_should(&cluster, "and right again").await?;
-            let long = cluster.root_at(0)?.lookup_token(&long).await;
-            let left = long.map_err(text)?.ttl.map_or(0, |ttl| ttl.seconds);
-            ensure((LIFE - USED..=LIFE).contains(&left), || {
-                format!("{left} s are left of {LIFE}")
-            })
-        },
-    );
+        cluster.node(0)?.shift_clock(2 * hour)?;
+        check_token_lifetime(&cluster, "the clock is wrong again").await?;
+        cluster.node(0)?.shift_clock(0)?;
+        check_token_lifetime(&cluster, "and right again").await?;
+        let long = cluster.root_at(0)?.lookup_token(&long).await;
+        let left = long.map_err(text)?.ttl.map_or(0, |ttl| ttl.seconds);
+        ensure(
+            (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&left),
+            || format!("{left} s are left of {TTL_SECONDS}"),
+        )
+    });
 }
 
 /// All nodes are down for an hour and restart sealed, and one becomes leader before any is
 /// unsealed. Tokens that expired during the outage are rejected from the first request on.
 #[test]
-fn what_ended_while_all_were_off_is_over_at_once() {
-    run(
-        "clock::tokens_that_expired_during_an_outage_are_rejected",
-        async |scenario| {
-            let options = ServerOptions {
-                clocks: true,
-                ..ServerOptions::new(3)?
-            };
-            let mut cluster = start(scenario, options).await?;
-            let (over, _) = make(&cluster.client()?, life("over")).await?;
-            let request = CreateTokenRequest {
-                ttl: seconds(DAY_MS / 1000),
-                ..life("lives")
-            };
-            let (lives, _) = make(&cluster.client()?, request).await?;
-            for node in &mut cluster.nodes {
-                node.kill();
-                node.shift_clock(DAY_MS / 24)?;
-            }
-            for index in ALL {
-                cluster.restart(index).await?;
-            }
-            let leader = until("a sealed node leads", SOON, async || {
-                let status = cluster.node(0)?.status().await.map_err(text)?;
-                let leader = status.ha.unwrap_or_default().leader_address;
-                let found = cluster.nodes.iter().position(|node| node.url() == leader);
-                found.ok_or_else(|| format!("{leader:?} leads"))
-            })
-            .await?;
-            let opened = cluster.node((leader + 1) % 3)?;
-            for share in cluster.keys()?.quorum() {
-                opened.client().unseal(share).await.map_err(text)?;
-            }
-            opened.refuses(&over).await?;
-            opened.accepts(&lives).await
-        },
-    );
+fn tokens_that_expired_during_an_outage_are_rejected() {
+    run("clock::tokens_that_expired_during", async |scenario| {
+        let options = ServerOptions {
+            clocks: true,
+            ..ServerOptions::new(3)?
+        };
+        let mut cluster = start(scenario, options).await?;
+        let (expired, _) = create_token(&cluster.client()?, long_token_request("over")).await?;
+        let request = CreateTokenRequest {
+            ttl: seconds(DAY_MS / 1000),
+            ..long_token_request("lives")
+        };
+        let (valid, _) = create_token(&cluster.client()?, request).await?;
+        for node in &mut cluster.nodes {
+            node.kill();
+            node.shift_clock(DAY_MS / 24)?;
+        }
+        for index in ALL {
+            cluster.restart(index).await?;
+        }
+        let leader = wait_until("a sealed node leads", WAIT_TIMEOUT, async || {
+            let status = cluster.node(0)?.status().await.map_err(text)?;
+            let leader = status.ha.unwrap_or_default().leader_address;
+            let found = cluster.nodes.iter().position(|node| node.url() == leader);
+            found.ok_or_else(|| format!("{leader:?} leads"))
+        })
+        .await?;
+        let unsealed = cluster.node((leader + 1) % 3)?;
+        for share in cluster.keys()?.quorum() {
+            unsealed.client().unseal(share).await.map_err(text)?;
+        }
+        unsealed.ensure_rejects(&expired).await?;
+        unsealed.ensure_accepts(&valid).await
+    });
 }
 
 /// Checks that a token with a TTL of 5 s lasts that long on the test's monotonic clock.
-async fn lives_as_long_as_it_should(cluster: &ServerCluster, when: &str) -> Outcome<()> {
+async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> Outcome<()> {
     let request = CreateTokenRequest {
         ttl: seconds(5),
-        ..life("short")
+        ..long_token_request("short")
     };
-    let begun = Instant::now();
-    let (token, _) = make(&cluster.client()?, request).await?;
-    let made = Instant::now();
-    let client = cluster.node(0)?.client_of(&token);
+    let started = Instant::now();
+    let (token, _) = create_token(&cluster.client()?, request).await?;
+    let created_at = Instant::now();
+    let client = cluster.node(0)?.client_with_token(&token);
     while client.lookup_self().await.is_ok() {
-        ensure(made.elapsed() < Duration::from_secs(8), || {
-            format!("{when}: a 5 s token is still valid after {:?}", made.elapsed())
+        ensure(created_at.elapsed() < Duration::from_secs(8), || {
+            format!(
+                "{when}: a 5 s token is still valid after {:?}",
+                created_at.elapsed()
+            )
         })?;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    ensure(begun.elapsed() > Duration::from_millis(4_500), || {
-        format!("{when}: a 5 s token expired after {:?}", begun.elapsed())
+    ensure(started.elapsed() > Duration::from_millis(4_500), || {
+        format!("{when}: a 5 s token expired after {:?}", started.elapsed())
     })
 }
 
-fn life(name: &str) -> CreateTokenRequest {
+fn long_token_request(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
-        ttl: seconds(LIFE),
-        ..wish(name)
+        ttl: seconds(TTL_SECONDS),
+        ..token_request(name)
     }
 }
 
@@ -188,29 +193,29 @@ async fn grant(cluster: &ServerCluster, through: usize, ttl: i64) -> Outcome<Str
 }
 
 /// Waits until the node reports that its clock is off by `days`.
-async fn knows_its_skew(cluster: &ServerCluster, index: usize, days: i64) -> Outcome<()> {
+async fn wait_for_reported_skew(cluster: &ServerCluster, index: usize, days: i64) -> Outcome<()> {
     let node = cluster.node(index)?;
     let root = cluster.root_at(index)?;
-    let what = format!("{} reports a skew of {days} days", node.name);
-    until(&what, SOON, async || {
+    let label = format!("{} reports a skew of {days} days", node.name);
+    wait_until(&label, WAIT_TIMEOUT, async || {
         let members = root.cluster_status().await.map_err(text)?.members;
         let own = members.iter().find(|member| member.name == node.name);
         let skew = own.and_then(|member| member.state.as_ref()?.clock_skew);
         let skew = skew.map(|skew| skew.seconds);
-        let fits = skew.is_some_and(|skew| (skew - days * DAY_MS / 1000).abs() <= 5);
-        ensure(fits, || format!("{skew:?} s"))
+        let is_expected = skew.is_some_and(|skew| (skew - days * DAY_MS / 1000).abs() <= 5);
+        ensure(is_expected, || format!("{skew:?} s"))
     })
     .await
 }
 
-fn true_seconds() -> i64 {
+fn unix_seconds() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map_or(0, |now| now.as_secs().cast_signed())
 }
 
 /// Checks on every node that existing tokens and leases keep their remaining TTL, and that new
 /// tokens expire relative to real time.
-async fn nothing_moved(cluster: &ServerCluster, token: &Secret, lease: &str) -> Outcome<()> {
+async fn check_ttls_unchanged(cluster: &ServerCluster, token: &Secret, lease: &str) -> Outcome<()> {
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         let at = |error: tenure_client::Error| format!("node {index}: {error}");
@@ -218,36 +223,45 @@ async fn nothing_moved(cluster: &ServerCluster, token: &Secret, lease: &str) -> 
         let lease = root.lookup_lease(lease).await.map_err(at)?;
         for ttl in [info.ttl, lease.ttl] {
             let left = ttl.map(|ttl| ttl.seconds);
-            let sane = left.is_some_and(|left| (LIFE - USED..=LIFE).contains(&left));
+            let sane = left.is_some_and(|left| {
+                (TTL_SECONDS - MAX_ELAPSED_SECONDS..=TTL_SECONDS).contains(&left)
+            });
             ensure(sane, || format!("node {index}: {left:?} s are left"))?;
         }
-        let (new, _) = make(&root, life("new")).await?;
-        let info = cluster.node(index)?.client_of(&new).lookup_self().await;
-        let ends = info.map_err(at)?.expire_time.map(|end| end.seconds);
-        let expected = true_seconds() + LIFE;
-        let sane = ends.is_some_and(|ends| (ends - expected).abs() <= 10);
+        let (new, _) = create_token(&root, long_token_request("new")).await?;
+        let info = cluster
+            .node(index)?
+            .client_with_token(&new)
+            .lookup_self()
+            .await;
+        let expiry = info.map_err(at)?.expire_time.map(|end| end.seconds);
+        let expected = unix_seconds() + TTL_SECONDS;
+        let sane = expiry.is_some_and(|expiry| (expiry - expected).abs() <= 10);
         ensure(sane, || {
-            format!("node {index}: a new token expires at {ends:?}, expected {expected}")
+            format!("node {index}: a new token expires at {expiry:?}, expected {expected}")
         })?;
         let status = root.cluster_status().await.map_err(at)?;
         let time = status.cluster_time.map(|time| time.seconds);
-        let sane = time.is_some_and(|time| (time - true_seconds()).abs() <= 5);
+        let sane = time.is_some_and(|time| (time - unix_seconds()).abs() <= 5);
         ensure(sane, || format!("node {index}: cluster time {time:?}"))?;
     }
     Ok(())
 }
 
 /// Checks that a short lease expires on every node, even one whose clock is behind.
-async fn what_is_due_ends(cluster: &ServerCluster, through: usize) -> Outcome<()> {
+async fn check_short_lease_expires(cluster: &ServerCluster, through: usize) -> Outcome<()> {
     let short = grant(cluster, through, 1).await?;
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
-        let bound = Duration::from_secs(5);
-        until("a one-second lease expires", bound, async || {
+        let timeout = Duration::from_secs(5);
+        wait_until("a one-second lease expires", timeout, async || {
             match root.lookup_lease(&short).await {
                 Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
                 Err(error) => Err(error.to_string()),
-                Ok(lease) => Err(format!("node {index} still returns it, with TTL {:?}", lease.ttl)),
+                Ok(lease) => Err(format!(
+                    "node {index} still returns it, with TTL {:?}",
+                    lease.ttl
+                )),
             }
         })
         .await?;

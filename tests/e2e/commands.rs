@@ -13,21 +13,21 @@ use std::time::Duration;
 use clap::{Arg, ArgAction};
 use tenure_tests::Process;
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, SOON, in_parallel, tenure_binary, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, tenure_binary, wait_until};
 use tokio::io::AsyncWriteExt;
 
 use crate::{ensure, run, text};
 
 /// Commands that would start, seal or step down a server.
-const NOT_SWEPT: [&str; 3] = ["server", "operator seal", "operator step-down"];
+const SKIPPED_COMMANDS: [&str; 3] = ["server", "operator seal", "operator step-down"];
 /// The command that runs until it is interrupted.
 const ENDLESS: [&str; 2] = ["lease", "watch"];
 /// The exit code after an interrupt.
 const INTERRUPTED: usize = 130;
 /// The argument that would revoke the test's own token.
-const OWN_END: &str = "revoke_self";
+const REVOKE_SELF_ARG: &str = "revoke_self";
 /// Every command must exit within this time, for any input.
-const COMMAND_BOUND: Duration = Duration::from_secs(20);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of concurrent commands.
 const WORKERS: usize = 4;
 /// The test's token, which must not appear in any error output.
@@ -40,45 +40,46 @@ const PLAUSIBLE: &str = "secret/sweep";
 /// One invocation: its arguments after `tenure`, and its standard input.
 #[derive(Clone)]
 struct Case {
-    words: Vec<OsString>,
+    args: Vec<OsString>,
     input: Arc<[u8]>,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 #[test]
 fn every_argument_of_every_command() {
     run("commands::every_argument", async |scenario| {
-        let folder = scenario.dir().to_owned();
+        let directory = scenario.dir().to_owned();
         let address = free_address();
         let listen = format!("-dev-listen-address={address}");
         let mut command = tenure_tests::command(tenure_binary()?);
         command
             .args(["server", "-dev", "-dev-no-store-token", &listen])
             .arg(format!("-dev-root-token-id={ROOT}"))
-            .env("HOME", &folder);
+            .env("HOME", &directory);
         let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
         let shell = Shell {
-            home: folder.clone(),
+            home: directory.clone(),
             address: format!("http://{address}"),
         };
-        until("the server serves", SOON, async || {
-            shell.good(&["kv", "put", "secret/kept", "k=v"], "").await
+        wait_until("the server serves", WAIT_TIMEOUT, async || {
+            shell.run_ok(&["kv", "put", "secret/kept", "k=v"], "").await
         })
         .await?;
-        let kept = kept(&shell, &folder).await?;
-        let before = shown(&shell, &kept).await?;
+        let check_commands = create_fixtures(&shell, &directory).await?;
+        let before = read_fixtures(&shell, &check_commands).await?;
 
-        let cases = cases(&folder)?;
+        let cases = cases(&directory)?;
         ensure(cases.len() > 1_500, || format!("{} cases", cases.len()))?;
-        scenario.say(format!("{} command lines", cases.len()));
+        scenario.log(format!("{} command lines", cases.len()));
         let faults = Arc::new(Mutex::new(Vec::new()));
         let codes = Arc::new([const { AtomicUsize::new(0) }; 3]);
-        let (noting, counting, asking) = (Arc::clone(&faults), Arc::clone(&codes), shell.clone());
+        let (shared_faults, shared_codes, shared_shell) =
+            (Arc::clone(&faults), Arc::clone(&codes), shell.clone());
         in_parallel(cases, WORKERS, move |case| {
-            let (faults, shell) = (Arc::clone(&noting), asking.clone());
-            let codes = Arc::clone(&counting);
+            let (faults, shell) = (Arc::clone(&shared_faults), shared_shell.clone());
+            let codes = Arc::clone(&shared_codes);
             async move {
-                match is_clear(&shell, &case).await {
+                match check_case(&shell, &case).await {
                     Ok(code) => drop(codes[code].fetch_add(1, Ordering::Relaxed)),
                     Err(fault) => faults.lock().map_err(text)?.push(fault),
                 }
@@ -87,20 +88,20 @@ fn every_argument_of_every_command() {
         })
         .await?;
         let codes = codes.each_ref().map(|code| code.load(Ordering::Relaxed));
-        scenario.say(format!("exit codes 0, 1 and 2: {codes:?}"));
+        scenario.log(format!("exit codes 0, 1 and 2: {codes:?}"));
         // Enough cases must get past the CLI's own argument parsing.
         ensure(codes[0] + codes[2] > 1_000, || {
             "hardly any reached the server".into()
         })?;
         let faults = faults.lock().map_err(text)?.clone();
         ensure(faults.is_empty(), || {
-            let shown: Vec<&str> = faults.iter().take(40).map(String::as_str).collect();
-            format!("{} faults:\n{}", faults.len(), shown.join("\n"))
+            let first_faults: Vec<&str> = faults.iter().take(40).map(String::as_str).collect();
+            format!("{} faults:\n{}", faults.len(), first_faults.join("\n"))
         })?;
 
         ensure(server.exited().is_none(), || "the server exited".into())?;
-        shell.good(&["status"], "").await?;
-        let after = shown(&shell, &kept).await?;
+        shell.run_ok(&["status"], "").await?;
+        let after = read_fixtures(&shell, &check_commands).await?;
         ensure(before == after, || format!("{before:?}\nbecame\n{after:?}"))?;
         let log = std::fs::read_to_string(server.stderr()).map_err(text)?;
         ensure(!log.contains("panicked"), || "the server panicked".into())
@@ -115,10 +116,10 @@ struct Shell {
 }
 
 impl Shell {
-    async fn run(&self, words: &[OsString], input: &[u8], folder: &Path) -> Outcome<Output> {
+    async fn run(&self, args: &[OsString], input: &[u8], directory: &Path) -> Outcome<Output> {
         let program = tenure_binary()?;
         // Interrupt an endless command after two seconds.
-        let mut command = match words.starts_with(&ENDLESS.map(OsString::from)) {
+        let mut command = match args.starts_with(&ENDLESS.map(OsString::from)) {
             true => {
                 let mut command = tokio::process::Command::from(tenure_tests::command("timeout"));
                 command.args(["--preserve-status", "--signal=INT", "2"]);
@@ -128,8 +129,8 @@ impl Shell {
             false => tokio::process::Command::from(tenure_tests::command(program)),
         };
         command
-            .args(words)
-            .current_dir(folder)
+            .args(args)
+            .current_dir(directory)
             .env("HOME", &self.home)
             .env("TENURE_ADDR", &self.address)
             .env("TENURE_TOKEN", ROOT)
@@ -145,83 +146,92 @@ impl Shell {
                 let _ = stdin.write_all(input).await;
             }
         };
-        let ended = async { tokio::join!(fed, child.wait_with_output()).1 };
-        let ended = tokio::time::timeout(COMMAND_BOUND, ended).await;
-        ended
-            .map_err(|_| format!("still running after {COMMAND_BOUND:?}"))?
+        let finished = async { tokio::join!(fed, child.wait_with_output()).1 };
+        let finished = tokio::time::timeout(COMMAND_TIMEOUT, finished).await;
+        finished
+            .map_err(|_| format!("still running after {COMMAND_TIMEOUT:?}"))?
             .map_err(text)
     }
 
     /// Runs a command that must succeed, and returns its output.
-    async fn good(&self, words: &[&str], input: &str) -> Outcome<String> {
-        let list: Vec<OsString> = words.iter().map(OsString::from).collect();
+    async fn run_ok(&self, args: &[&str], input: &str) -> Outcome<String> {
+        let list: Vec<OsString> = args.iter().map(OsString::from).collect();
         let output = self.run(&list, input.as_bytes(), &self.home).await?;
         ensure(output.status.success(), || {
-            format!("tenure {words:?}: {output:?}")
+            format!("tenure {args:?}: {output:?}")
         })?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
 /// Creates data that the test must leave unchanged, and returns the commands that read it.
-async fn kept(shell: &Shell, folder: &Path) -> Outcome<Vec<Vec<String>>> {
-    let policy = folder.join("kept.hcl");
-    let policy = policy.to_str().ok_or("the directory name is not UTF-8")?.to_owned();
+async fn create_fixtures(shell: &Shell, directory: &Path) -> Outcome<Vec<Vec<String>>> {
+    let policy = directory.join("kept.hcl");
+    let policy = policy
+        .to_str()
+        .ok_or("the directory name is not UTF-8")?
+        .to_owned();
     std::fs::write(&policy, "path \"kept\" { capabilities = [\"read\"] }\n").map_err(text)?;
     shell
-        .good(&["policy", "write", "kept", &policy], "")
+        .run_ok(&["policy", "write", "kept", &policy], "")
         .await?;
     let create = ["token", "create", "-policy=kept", "-field=token_accessor"];
-    let accessor = shell.good(&create, "").await?.trim().to_owned();
+    let accessor = shell.run_ok(&create, "").await?.trim().to_owned();
     let grant = ["lease", "grant", "kept", "-", "-field=lease_id"];
-    let lease = shell.good(&grant, "the payload").await?.trim().to_owned();
-    let words = |all: &[&str]| all.iter().map(|word| (*word).to_owned()).collect();
+    let lease = shell.run_ok(&grant, "the payload").await?.trim().to_owned();
+    let to_args = |all: &[&str]| all.iter().map(|word| (*word).to_owned()).collect();
     let mut commands = vec![
-        words(&["kv", "get", "-field=k", "secret/kept"]),
-        words(&["policy", "read", "kept"]),
-        words(&["lease", "lookup", "-payload", &lease]),
+        to_args(&["kv", "get", "-field=k", "secret/kept"]),
+        to_args(&["policy", "read", "kept"]),
+        to_args(&["lease", "lookup", "-payload", &lease]),
     ];
     for field in ["policies", "expire_time", "display_name"] {
         let field = format!("-field={field}");
-        commands.push(words(&["token", "lookup", "-accessor", &accessor, &field]));
+        commands.push(to_args(&[
+            "token",
+            "lookup",
+            "-accessor",
+            &accessor,
+            &field,
+        ]));
     }
     Ok(commands)
 }
 
-async fn shown(shell: &Shell, commands: &[Vec<String>]) -> Outcome<Vec<String>> {
+async fn read_fixtures(shell: &Shell, commands: &[Vec<String>]) -> Outcome<Vec<String>> {
     let mut all = Vec::new();
-    for words in commands {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        all.push(shell.good(&words, "").await?);
+    for args in commands {
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        all.push(shell.run_ok(&args, "").await?);
     }
     Ok(all)
 }
 
 /// Checks that a command succeeds, or fails with exit code 1 or 2 and a message. It must not panic
 /// or print a secret. Returns the exit code.
-async fn is_clear(shell: &Shell, case: &Case) -> Outcome<usize> {
-    let line: String = format!("{:?}", case.words).chars().take(300).collect();
-    let output = shell.run(&case.words, &case.input, &case.folder).await;
-    let output = output.map_err(|why| format!("{line}: {why}"))?;
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    let start: String = complaint.chars().take(300).collect();
-    let said = || format!("{line}: {:?}: {start}", output.status);
+async fn check_case(shell: &Shell, case: &Case) -> Outcome<usize> {
+    let line: String = format!("{:?}", case.args).chars().take(300).collect();
+    let output = shell.run(&case.args, &case.input, &case.directory).await;
+    let output = output.map_err(|reason| format!("{line}: {reason}"))?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let start: String = stderr.chars().take(300).collect();
+    let describe = || format!("{line}: {:?}: {start}", output.status);
     let code = output.status.code();
     let code = code.and_then(|code| usize::try_from(code).ok());
     // A command that ran until it was interrupted counts as a success.
     let code = code.map(|code| if code == INTERRUPTED { 0 } else { code });
-    let code = code.filter(|code| *code <= 2).ok_or_else(said)?;
-    ensure(code == 0 || !complaint.trim().is_empty(), said)?;
-    ensure(!complaint.contains("panicked at"), said)?;
-    let tells = complaint.contains("stands on the command line");
-    let secret = complaint.contains(ROOT) || (tells && complaint.contains(MISPLACED));
-    ensure(!secret, said)?;
+    let code = code.filter(|code| *code <= 2).ok_or_else(describe)?;
+    ensure(code == 0 || !stderr.trim().is_empty(), describe)?;
+    ensure(!stderr.contains("panicked at"), describe)?;
+    let warns_about_secret = stderr.contains("stands on the command line");
+    let secret = stderr.contains(ROOT) || (warns_about_secret && stderr.contains(MISPLACED));
+    ensure(!secret, describe)?;
     Ok(code)
 }
 
 /// Returns all cases. Each has one extreme value, and plausible values for the other arguments.
-fn cases(folder: &Path) -> Outcome<Vec<Case>> {
-    let files = folder.join("files");
+fn cases(directory: &Path) -> Outcome<Vec<Case>> {
+    let files = directory.join("files");
     std::fs::create_dir_all(&files).map_err(text)?;
     for (name, size) in [("big", 1 << 20), ("empty", 0)] {
         std::fs::write(files.join(name), vec![b'x'; size]).map_err(text)?;
@@ -233,25 +243,25 @@ fn cases(folder: &Path) -> Outcome<Vec<Case>> {
     collect(&definition, "", &mut leaves);
     let (mut cases, mut shared) = (Vec::new(), std::collections::BTreeSet::new());
     for (name, command) in leaves {
-        if NOT_SWEPT.contains(&name.as_str()) {
+        if SKIPPED_COMMANDS.contains(&name.as_str()) {
             continue;
         }
         // Give each command its own directory, so that no other command reads its output files.
-        let own = folder.join("at").join(name.replace(' ', "-"));
+        let own = directory.join("at").join(name.replace(' ', "-"));
         std::fs::create_dir_all(&own).map_err(text)?;
         for arg in command.get_arguments() {
             let id = arg.get_id().as_str();
             // Test each global option only once.
             let once = arg.get_help_heading().is_some() && !shared.insert(id.to_owned());
-            if once || matches!(id, "help" | "version" | OWN_END) {
+            if once || matches!(id, "help" | "version" | REVOKE_SELF_ARG) {
                 continue;
             }
-            for (value, input) in worst_of(arg, &files) {
-                let words = line(&name, &command, arg, value.as_deref(), &files);
+            for (value, input) in extreme_values(arg, &files) {
+                let args = command_line(&name, &command, arg, value.as_deref(), &files);
                 cases.push(Case {
-                    words,
+                    args,
                     input,
-                    folder: own.clone(),
+                    directory: own.clone(),
                 });
             }
         }
@@ -273,46 +283,46 @@ fn collect(command: &clap::Command, above: &str, leaves: &mut Vec<(String, clap:
 
 /// Builds a command line with `value` for the argument under test and plausible values for the
 /// rest. Options come first.
-fn line(
+fn command_line(
     name: &str,
     command: &clap::Command,
-    swept: &Arg,
+    tested: &Arg,
     value: Option<&OsStr>,
     files: &Path,
 ) -> Vec<OsString> {
-    let mut words: Vec<OsString> = name.split(' ').map(OsString::from).collect();
+    let mut args: Vec<OsString> = name.split(' ').map(OsString::from).collect();
     let mut positionals = Vec::new();
-    let conflicts: Vec<_> = command.get_arg_conflicts_with(swept);
+    let conflicts: Vec<_> = command.get_arg_conflicts_with(tested);
     for arg in command.get_arguments() {
-        let is_swept = arg.get_id() == swept.get_id();
-        if !is_swept && conflicts.iter().any(|other| other.get_id() == arg.get_id()) {
+        let is_tested = arg.get_id() == tested.get_id();
+        if !is_tested && conflicts.iter().any(|other| other.get_id() == arg.get_id()) {
             continue;
         }
-        let value = match is_swept {
+        let value = match is_tested {
             true => value.map(OsStr::to_owned),
             false => Some(plausible(arg, files)),
         };
         // A quota without a path would apply to all other commands.
-        let bounds = name.starts_with("quota") && arg.get_id() == "path";
+        let is_quota_path = name.starts_with("quota") && arg.get_id() == "path";
         match arg.get_long() {
             None => positionals.extend(value),
-            Some(long) if is_swept || bounds || arg.is_required_set() => {
+            Some(long) if is_tested || is_quota_path || arg.is_required_set() => {
                 let mut word = OsString::from(format!("--{long}"));
                 if let Some(value) = value {
                     word.push("=");
                     word.push(value);
                 }
-                words.push(word);
+                args.push(word);
             }
             Some(_) => {}
         }
     }
     if !positionals.is_empty() {
         // After `--`, values that start with a dash are positional too.
-        words.push("--".into());
-        words.extend(positionals);
+        args.push("--".into());
+        args.extend(positionals);
     }
-    words
+    args
 }
 
 fn plausible(arg: &Arg, files: &Path) -> OsString {
@@ -330,7 +340,7 @@ fn plausible(arg: &Arg, files: &Path) -> OsString {
 }
 
 /// Returns extreme values for an argument, each with its standard input. A flag has no value.
-fn worst_of(arg: &Arg, files: &Path) -> Vec<(Option<OsString>, Arc<[u8]>)> {
+fn extreme_values(arg: &Arg, files: &Path) -> Vec<(Option<OsString>, Arc<[u8]>)> {
     let nothing: Arc<[u8]> = Arc::from([]);
     if matches!(arg.get_action(), ArgAction::SetTrue) {
         return vec![(None, nothing)];
@@ -360,9 +370,9 @@ fn worst_of(arg: &Arg, files: &Path) -> Vec<(Option<OsString>, Arc<[u8]>)> {
         file("empty"),
         file("big"),
     ];
-    let given = texts.into_iter().map(OsString::from);
-    let given = given.chain([OsStr::from_bytes(b"\xff\xfe").to_owned()]);
-    let mut all: Vec<_> = given
+    let values = texts.into_iter().map(OsString::from);
+    let values = values.chain([OsStr::from_bytes(b"\xff\xfe").to_owned()]);
+    let mut all: Vec<_> = values
         .map(|value| (Some(value), Arc::clone(&nothing)))
         .collect();
     for size in [0, 1 << 20] {

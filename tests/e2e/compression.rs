@@ -12,14 +12,14 @@ use tonic::{Code, Request};
 use crate::{ensure, raw, run, start, text};
 
 #[test]
-fn gzip_is_taken_and_sent_within_bounds() {
-    run("compression::gzip_is_supported_within_size_limits", async |scenario| {
+fn gzip_is_supported_within_size_limits() {
+    run("compression::gzip_is_supported_within", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let bearer = format!("Bearer {}", cluster.root().expose());
         let mut client = PolicyServiceClient::new(raw::channel(&cluster, 0)?)
             .send_compressed(Gzip)
             .accept_compressed(Gzip);
-        fn with<T>(bearer: &str, message: T) -> Result<Request<T>, String> {
+        fn authorized<T>(bearer: &str, message: T) -> Result<Request<T>, String> {
             let mut request = Request::new(message);
             let value = bearer.parse().map_err(text)?;
             request.metadata_mut().insert("authorization", value);
@@ -32,14 +32,14 @@ fn gzip_is_taken_and_sent_within_bounds() {
             policy: rule.repeat(100),
         };
         client
-            .write_policy(with(&bearer, written)?)
+            .write_policy(authorized(&bearer, written)?)
             .await
             .map_err(text)?;
         let read = ReadPolicyRequest {
             name: "squeezed".to_owned(),
         };
         let read = client
-            .read_policy(with(&bearer, read)?)
+            .read_policy(authorized(&bearer, read)?)
             .await
             .map_err(text)?;
         ensure(read.get_ref().policy == rule.repeat(100), || {
@@ -47,7 +47,7 @@ fn gzip_is_taken_and_sent_within_bounds() {
         })?;
         let list = ListPoliciesRequest::default();
         let list = client
-            .list_policies(with(&bearer, list)?)
+            .list_policies(authorized(&bearer, list)?)
             .await
             .map_err(text)?;
         let names = &list.get_ref().names;
@@ -64,8 +64,8 @@ fn gzip_is_taken_and_sent_within_bounds() {
             name: "bomb".to_owned(),
             policy: " ".repeat(64 << 20),
         };
-        let refused = client.write_policy(with(&bearer, bomb)?).await;
-        let status = refused.err().ok_or("a decompression bomb was accepted")?;
+        let rejected = client.write_policy(authorized(&bearer, bomb)?).await;
+        let status = rejected.err().ok_or("a decompression bomb was accepted")?;
         ensure(status.code() == Code::ResourceExhausted, || {
             format!("{status:?}")
         })?;

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use tenure_client::proto::lease_service_client::LeaseServiceClient;
 use tenure_client::proto::{KeepAliveRequest, LeaseRenewal, WatchRequest};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -14,12 +16,12 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use crate::http_client::Http;
-use crate::ready::shown;
-use crate::streams::granted;
-use crate::{ensure, make, others, raw, run, start, text, three, wish};
+use crate::ready::metric_value;
+use crate::streams::grant_lease;
+use crate::{create_token, ensure, others, raw, run, start, text, three_nodes, token_request};
 
 /// The HTTP/2 connection preface, with no request.
-const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Number of idle connections held open to each peer port.
 const SILENT_PEERS: usize = 300;
 /// The time limit for the first write after the active node is killed. It allows for a busy
@@ -27,7 +29,7 @@ const SILENT_PEERS: usize = 300;
 const FAILOVER: Duration = Duration::from_secs(5);
 
 /// Raises the open file limit, because these tests need more connections than the default allows.
-pub fn allow_files() -> Outcome<()> {
+pub fn raise_file_limit() -> Outcome<()> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let all = Rlimit {
@@ -38,7 +40,7 @@ pub fn allow_files() -> Outcome<()> {
 }
 
 /// Holds `count` idle connections open, and reconnects whenever the server closes one.
-fn keep_silent(crowd: &mut JoinSet<()>, address: SocketAddr, count: usize) {
+fn hold_idle_connections(crowd: &mut JoinSet<()>, address: SocketAddr, count: usize) {
     for _ in 0..count {
         crowd.spawn(async move {
             loop {
@@ -52,34 +54,38 @@ fn keep_silent(crowd: &mut JoinSet<()>, address: SocketAddr, count: usize) {
 }
 
 #[test]
-fn silent_strangers_at_the_peer_ports_do_not_prevent_a_failover() {
+fn idle_peer_connections_do_not_prevent_failover() {
     let name = "crowds::idle_peer_connections_do_not_prevent_failover";
     run(name, async |scenario| {
-        allow_files()?;
-        let mut cluster = three(scenario).await?;
+        raise_file_limit()?;
+        let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         let mut crowd = JoinSet::new();
         for node in &cluster.nodes {
-            keep_silent(&mut crowd, node.peer, SILENT_PEERS);
+            hold_idle_connections(&mut crowd, node.peer, SILENT_PEERS);
         }
         // Long enough for the first connections to be closed and reopened.
         tokio::time::sleep(Duration::from_secs(4)).await;
-        let rest = cluster.client_of(&others(active))?;
-        rest.create_token(wish("before")).await.map_err(text)?;
+        let rest = cluster.client_for_nodes(&others(active))?;
+        rest.create_token(token_request("before"))
+            .await
+            .map_err(text)?;
         cluster.node_mut(active)?.kill();
         let killed = Instant::now();
-        until("a write after the failover", SOON, async || {
-            rest.create_token(wish("after")).await.map_err(text)
+        wait_until("a write after the failover", WAIT_TIMEOUT, async || {
+            rest.create_token(token_request("after"))
+                .await
+                .map_err(text)
         })
         .await?;
         let took = killed.elapsed();
-        scenario.say(format!("the first write came {took:?} after the kill"));
+        scenario.log(format!("the first write came {took:?} after the kill"));
         ensure(took < FAILOVER, || format!("a write took {took:?}"))
     });
 }
 
 /// Returns options for a single node without TLS.
-fn one() -> Outcome<ServerOptions> {
+fn plaintext_node() -> Outcome<ServerOptions> {
     Ok(ServerOptions {
         tls: false,
         ..ServerOptions::new(1)?
@@ -88,34 +94,34 @@ fn one() -> Outcome<ServerOptions> {
 
 /// Connections must not use up the file descriptors that storage needs.
 #[test]
-fn connections_leave_files_to_the_store() {
+fn connections_leave_file_descriptors_for_storage() {
     let name = "crowds::connections_leave_file_descriptors_for_storage";
     run(name, async |scenario| {
-        allow_files()?;
+        raise_file_limit()?;
         let few_files = ["sh", "-c", "ulimit -n 1024; exec \"$@\"", "sh"];
         let options = ServerOptions {
             launcher: few_files.map(str::to_owned).to_vec(),
-            ..one()?
+            ..plaintext_node()?
         };
         let cluster = start(scenario, options).await?;
-        newcomers_get_in(&cluster, 1_500).await?;
-        let written = cluster.client()?.create_token(wish("after")).await;
+        check_new_clients_are_served(&cluster, 1_500).await?;
+        let written = cluster.client()?.create_token(token_request("after")).await;
         written.map(drop).map_err(text)
     });
 }
 
 /// Opens `crowd` idle connections, and checks that new clients are still served.
-async fn newcomers_get_in(cluster: &ServerCluster, crowd: usize) -> Outcome<()> {
+async fn check_new_clients_are_served(cluster: &ServerCluster, crowd: usize) -> Outcome<()> {
     let (api, root) = (cluster.node(0)?.api, cluster.root().expose().to_owned());
     let mut silent = Vec::new();
     while silent.len() < crowd {
         let mut stream = TcpStream::connect(api).await.map_err(text)?;
-        stream.write_all(GREETING).await.map_err(text)?;
+        stream.write_all(HTTP2_PREFACE).await.map_err(text)?;
         silent.push(stream);
         if silent.len() % 100 == 0 {
             for path in ["sys/health", "auth/token/lookup-self"] {
-                let mut newcomer = Http::plain(api, &root).await?;
-                newcomer.ask("GET", path, "").await?.must_be(200)?;
+                let mut new_client = Http::plain(api, &root).await?;
+                new_client.request("GET", path, "").await?.must_be(200)?;
             }
         }
     }
@@ -125,7 +131,7 @@ async fn newcomers_get_in(cluster: &ServerCluster, crowd: usize) -> Outcome<()> 
 /// A connection's first call is a write that waits for an active node. When the listener is full, a
 /// new client must evict an idle connection instead of that one.
 #[test]
-fn a_first_call_is_not_cut_for_a_newcomer() {
+fn new_connection_does_not_evict_a_pending_first_call() {
     let name = "crowds::new_connection_does_not_evict_a_pending_first_call";
     run(name, async |scenario| {
         let options = ServerOptions {
@@ -133,35 +139,36 @@ fn a_first_call_is_not_cut_for_a_newcomer() {
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
-        let left = cluster.standby().await?;
+        let survivor = cluster.standby().await?;
         // Exceed the connection limit, so that all earlier connections are evicted.
         let mut idle = Vec::new();
         for _ in 0..20 {
-            let mut client = Http::to(&cluster, left, cluster.root().expose()).await?;
-            let known = client.ask("GET", "auth/token/lookup-self", "").await?;
+            let mut client = Http::connect(&cluster, survivor, cluster.root().expose()).await?;
+            let known = client.request("GET", "auth/token/lookup-self", "").await?;
             known.must_be(200)?;
             idle.push(client);
         }
-        for index in others(left) {
+        for index in others(survivor) {
             cluster.node_mut(index)?.kill();
         }
         let writer = cluster
-            .client_of(&[left])?
+            .client_for_nodes(&[survivor])?
             .with_retry_window(Duration::ZERO);
         let writer = writer.with_deadline(Duration::from_secs(5));
-        let write = tokio::spawn(async move { writer.create_token(wish("first")).await });
-        until("the write waits", SOON, async || {
-            let under_way = shown(cluster.node(left)?, "tenure_requests_inflight").await?;
-            ensure(under_way == 1, || format!("{under_way} calls"))
+        let write = tokio::spawn(async move { writer.create_token(token_request("first")).await });
+        wait_until("the write waits", WAIT_TIMEOUT, async || {
+            let in_flight =
+                metric_value(cluster.node(survivor)?, "tenure_requests_inflight").await?;
+            ensure(in_flight == 1, || format!("{in_flight} calls"))
         })
         .await?;
-        let mut newcomer = Http::to(&cluster, left, "").await?;
-        let status = newcomer.ask("GET", "sys/seal-status", "").await?;
+        let mut new_client = Http::connect(&cluster, survivor, "").await?;
+        let status = new_client.request("GET", "sys/seal-status", "").await?;
         status.must_be(200)?;
-        let refused = write.await.map_err(text)?;
-        let refused = refused.err().ok_or("a write succeeded without a quorum")?;
-        ensure(refused.reason() == Some("NO_ACTIVE_NODE"), || {
-            format!("the write was interrupted: {refused}")
+        let rejected = write.await.map_err(text)?;
+        let rejected = rejected.err().ok_or("a write succeeded without a quorum")?;
+        ensure(rejected.reason() == Some("NO_ACTIVE_NODE"), || {
+            format!("the write was interrupted: {rejected}")
         })
     });
 }
@@ -175,19 +182,20 @@ async fn silent_stream(
     let value = format!("Bearer {token}").parse().map_err(text)?;
     request.metadata_mut().insert("authorization", value);
     let mut client = LeaseServiceClient::new(channel.clone());
-    let opened = client.keep_alive(request);
-    Ok(opened.await.map_err(text)?.into_inner())
+    let stream = client.keep_alive(request);
+    Ok(stream.await.map_err(text)?.into_inner())
 }
 
 #[test]
-fn sixteen_tokens_can_not_take_all_streams() {
+fn sixteen_tokens_cannot_exhaust_the_streams() {
     let name = "crowds::sixteen_tokens_cannot_exhaust_the_streams";
     run(name, async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
         let mut silent = Vec::new();
         for number in 0..16 {
-            let (token, _) = make(&root, wish(&format!("tenant-{number}"))).await?;
+            let (token, _) =
+                create_token(&root, token_request(&format!("tenant-{number}"))).await?;
             let channel = raw::channel(&cluster, 0)?;
             for _ in 0..64 {
                 silent.push(silent_stream(&channel, token.expose()).await?);
@@ -195,11 +203,11 @@ fn sixteen_tokens_can_not_take_all_streams() {
         }
         // Another tenant and the operator can still open a keep-alive stream, and the operator a
         // watch.
-        let (token, _) = make(&root, wish("other")).await?;
-        let other = cluster.node(0)?.client_of(&token);
+        let (token, _) = create_token(&root, token_request("other")).await?;
+        let other = cluster.node(0)?.client_with_token(&token);
         for client in [&other, &root] {
             let renewal = LeaseRenewal {
-                lease_id: granted(client, "crowds/a", 3600).await?,
+                lease_id: grant_lease(client, "crowds/a", 3600).await?,
                 increment: None,
             };
             let renewed = client
@@ -218,7 +226,7 @@ fn sixteen_tokens_can_not_take_all_streams() {
 /// A CIDR-bound token is checked against the address that a trusted load balancer reports, even
 /// when a standby forwards the call.
 #[test]
-fn the_address_that_a_balancer_tells_goes_with_the_call() {
+fn forwarded_for_address_survives_forwarding() {
     let name = "crowds::forwarded_for_address_survives_forwarding";
     run(name, async |scenario| {
         let options = ServerOptions {
@@ -228,21 +236,21 @@ fn the_address_that_a_balancer_tells_goes_with_the_call() {
         let mut cluster = start(scenario, options).await?;
         let request = tenure_client::proto::CreateTokenRequest {
             bound_cidrs: vec!["192.0.2.0/24".to_owned()],
-            ..wish("bound")
+            ..token_request("bound")
         };
-        let (token, _) = make(&cluster.client()?, request).await?;
+        let (token, _) = create_token(&cluster.client()?, request).await?;
         for index in [cluster.wait_active().await?, cluster.standby().await?] {
-            let mut client = Http::to(&cluster, index, "").await?;
-            for (told, status) in [
+            let mut client = Http::connect(&cluster, index, "").await?;
+            for (forwarded_for, status) in [
                 ("x-forwarded-for: 192.0.2.1\r\n", 200),
                 ("x-forwarded-for: 192.0.2.1, 198.51.100.1\r\n", 403),
                 ("", 403),
             ] {
-                let headers = format!("x-vault-token: {}\r\n{told}", token.expose());
+                let headers = format!("x-vault-token: {}\r\n{forwarded_for}", token.expose());
                 // Use a write, so that a standby forwards it.
                 let path = "/v1/auth/token/renew-self";
-                let answer = client.send("POST", path, &headers, "{}").await?;
-                answer.must_be(status)?;
+                let response = client.send("POST", path, &headers, "{}").await?;
+                response.must_be(status)?;
             }
         }
         Ok(())

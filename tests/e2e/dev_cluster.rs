@@ -6,10 +6,10 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, SOON, tenure_binary, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario};
 
-use crate::program::User;
+use crate::program::CliUser;
 use crate::{ensure, run, text};
 
 /// A dev cluster, as its banner describes it.
@@ -35,7 +35,7 @@ impl DevCluster {
     async fn start(scenario: &Scenario) -> Outcome<Self> {
         let command = command(scenario, free_address())?;
         let process = Process::spawn(command, &scenario.logs(), "dev-cluster").map_err(text)?;
-        let banner = until("the banner is printed", SOON * 2, async || {
+        let banner = wait_until("the banner is printed", WAIT_TIMEOUT * 2, async || {
             let banner = std::fs::read_to_string(process.stdout()).map_err(text)?;
             ensure(banner.contains("Ctrl-C"), || process.log_tail(20)).map(|()| banner)
         })
@@ -68,25 +68,25 @@ fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
         assert_eq!(cluster.running_nodes(), 3);
         assert!(cluster.directory.join("node3.log").is_file());
         assert!(!scenario.dir().join("production").exists());
-        let user = User {
+        let user = CliUser {
             home: scenario.dir(),
             address: cluster.addresses.clone(),
             ca: None,
             token: None,
         };
-        assert_eq!(user.good(&["print", "token"])?.trim(), "chosen");
-        user.good(&["kv", "put", "secret/app", "password=abc"])?;
+        assert_eq!(user.run_ok(&["print", "token"])?.trim(), "chosen");
+        user.run_ok(&["kv", "put", "secret/app", "password=abc"])?;
 
         kill_process(Pid::from_raw(cluster.pids[0]).unwrap(), Signal::KILL).map_err(text)?;
-        let password = until("the other nodes serve", SOON, async || {
-            user.good(&["kv", "put", "secret/other", "password=xyz"])?;
-            user.good(&["kv", "get", "-field=password", "secret/app"])
+        let password = wait_until("the other nodes serve", WAIT_TIMEOUT, async || {
+            user.run_ok(&["kv", "put", "secret/other", "password=xyz"])?;
+            user.run_ok(&["kv", "get", "-field=password", "secret/app"])
         });
         assert_eq!(password.await?.trim(), "abc");
         assert!(cluster.process.log_tail(20).contains("node1 exited"));
 
         cluster.process.interrupt();
-        assert!(cluster.process.wait_exit(SOON)?.success());
+        assert!(cluster.process.wait_exit(WAIT_TIMEOUT)?.success());
         assert_eq!(cluster.running_nodes(), 0);
         assert!(!cluster.directory.exists());
         Ok(())
@@ -99,7 +99,7 @@ fn the_nodes_exit_when_the_parent_is_killed() {
         let mut cluster = DevCluster::start(scenario).await?;
         assert_eq!(cluster.running_nodes(), 3);
         cluster.process.kill();
-        until("the nodes exit", SOON, async || {
+        wait_until("the nodes exit", WAIT_TIMEOUT, async || {
             ensure(cluster.running_nodes() == 0, || "still running".into())
         })
         .await

@@ -1,6 +1,8 @@
 //! A node's disk stops accepting writes while the node runs.
 
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, Traffic, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, wait_until,
+};
 
 use crate::{ALL, ensure, run, start, text};
 
@@ -12,27 +14,31 @@ const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
 ///
 /// Fails if the server keeps running after Raft has stopped.
 #[test]
-fn a_node_whose_disk_fails_ends() {
-    run("disk::node_exits_when_its_disk_fails", async |scenario| {
+fn node_exits_when_its_disk_fails() {
+    run("disk::node_exits_when_its_disk", async |scenario| {
         let options = ServerOptions {
             launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
         let traffic = Traffic::start(&cluster, &ALL, 4)?;
-        for of_active in [true, false] {
+        for fail_active in [true, false] {
             traffic.wait_acked(50).await?;
             let active = cluster.wait_active().await?;
-            let victim = if of_active { active } else { (active + 1) % 3 };
+            let victim = if fail_active {
+                active
+            } else {
+                (active + 1) % 3
+            };
             let process = cluster.node_mut(victim)?.process()?;
             process.limit_files(0).map_err(text)?;
-            ends_by_itself(&mut cluster, victim).await?;
-            cluster.wait_active_but(&[victim]).await?;
+            wait_for_failure_exit(&mut cluster, victim).await?;
+            cluster.wait_active_except(&[victim]).await?;
             traffic.wait_acked(50).await?;
             cluster.restart(victim).await?;
             cluster.unseal(victim).await?;
-            cluster.wait_complete().await?;
-            scenario.say(format!(
+            cluster.wait_converged().await?;
+            scenario.log(format!(
                 "node {victim} exited and rejoined (active: {active})"
             ));
         }
@@ -40,14 +46,14 @@ fn a_node_whose_disk_fails_ends() {
     });
 }
 
-async fn ends_by_itself(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
+async fn wait_for_failure_exit(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     let node = cluster.node_mut(index)?;
-    let end = until("the process exits", SOON, async || {
+    let exit = wait_until("the process exits", WAIT_TIMEOUT, async || {
         let ended = node.process()?.exited();
         ended.ok_or_else(|| "still running without a working disk".to_owned())
     })
     .await?;
     // The node may exit or abort. It cannot even write its log here, and a library that cannot
     // report an error may abort. Either way, a supervisor sees a failure.
-    ensure(!end.success(), || format!("exited with {end}"))
+    ensure(!exit.success(), || format!("exited with {exit}"))
 }

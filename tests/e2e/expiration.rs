@@ -6,20 +6,20 @@ use std::time::Duration;
 use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest, TokenType, WriteRequest};
 use tenure_client::{Client, Secret};
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, ServerOptions, in_parallel, refused_token, until,
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, in_parallel, is_invalid_token, wait_until,
 };
 
-use crate::ready::shown;
-use crate::{ensure, make, run, seconds, start, text, wish};
+use crate::ready::metric_value;
+use crate::{create_token, ensure, run, seconds, start, text, token_request};
 
 /// More tokens than one cleanup step handles.
 const TOKENS: usize = 280;
 /// The most leases that are removed in the same step as their token.
 const LEASES: usize = 4;
 /// A TTL long enough to create all tokens on a slow machine.
-const LIFE: i64 = 25;
+const TTL_SECONDS: i64 = 25;
 /// Number of small secrets to write.
-const SMALL: u64 = 50;
+const SMALL_SECRETS: u64 = 50;
 /// Number of concurrent calls.
 const WORKERS: usize = 24;
 
@@ -31,29 +31,29 @@ fn long_path() -> String {
     segments.join("/")
 }
 
-async fn counted(root: &Client) -> Outcome<u64> {
+async fn quota_count(root: &Client) -> Outcome<u64> {
     let quota = root.read_lease_count("all").await.map_err(text)?;
     Ok(quota.count)
 }
 
 /// Creates tokens whose batch children hold leases, so that removing each token touches many long
 /// keys.
-async fn fill(cluster: &ServerCluster, life: i64) -> Outcome<()> {
+async fn fill(cluster: &ServerCluster, ttl: i64) -> Outcome<()> {
     let (path, root) = (long_path(), cluster.root_at(0)?);
     in_parallel((0..TOKENS).collect(), WORKERS, |number| {
         let (path, root) = (path.clone(), root.clone());
         async move {
             let request = CreateTokenRequest {
-                ttl: seconds(life),
-                ..wish(&format!("parent-{number}"))
+                ttl: seconds(ttl),
+                ..token_request(&format!("parent-{number}"))
             };
-            let (parent, _) = make(&root, request).await?;
+            let (parent, _) = create_token(&root, request).await?;
             let parent = root.with_token(parent).map_err(text)?;
             let request = CreateTokenRequest {
                 r#type: TokenType::Batch.into(),
-                ..wish("child")
+                ..token_request("child")
             };
-            let (child, _) = make(&parent, request).await?;
+            let (child, _) = create_token(&parent, request).await?;
             let child = root.with_token(child).map_err(text)?;
             for _ in 0..LEASES {
                 let request = GrantLeaseRequest {
@@ -72,41 +72,38 @@ async fn fill(cluster: &ServerCluster, life: i64) -> Outcome<()> {
 /// Hundreds of tokens are revoked by path, and then hundreds expire together. Their cleanup does
 /// not fit in one transaction.
 #[test]
-fn clean_up_that_is_too_large_is_done_in_parts() {
-    run(
-        "expiration::oversized_cleanup_is_split_into_batches",
-        async |scenario| {
-            let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
-            let root = cluster.client()?;
-            root.write_lease_count("all", "auth/token/create", 100_000)
-                .await
-                .map_err(text)?;
-            fill(&cluster, 3600).await?;
-            root.revoke_prefix("auth/token/create")
-                .await
-                .map_err(text)?;
-            nothing_left(&root).await?;
-            scenario.say("revoked tokens were cleaned up");
+fn oversized_cleanup_is_split_into_batches() {
+    run("expiration::oversized_cleanup_is_split", async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let root = cluster.client()?;
+        root.write_lease_count("all", "auth/token/create", 100_000)
+            .await
+            .map_err(text)?;
+        fill(&cluster, 3600).await?;
+        root.revoke_prefix("auth/token/create")
+            .await
+            .map_err(text)?;
+        wait_for_cleanup(&root).await?;
+        scenario.log("revoked tokens were cleaned up");
 
-            fill(&cluster, LIFE).await?;
-            // Let them expire while the node is down, so that all are due at once.
-            cluster.node_mut(0)?.kill();
-            tokio::time::sleep(Duration::from_secs(LIFE.unsigned_abs() + 1)).await;
-            cluster.restart(0).await?;
-            cluster.unseal(0).await?;
-            cluster.wait_active().await?;
-            nothing_left(&cluster.client()?).await?;
-            scenario.say("expired tokens were cleaned up");
-            Ok(())
-        },
-    );
+        fill(&cluster, TTL_SECONDS).await?;
+        // Let them expire while the node is down, so that all are due at once.
+        cluster.node_mut(0)?.kill();
+        tokio::time::sleep(Duration::from_secs(TTL_SECONDS.unsigned_abs() + 1)).await;
+        cluster.restart(0).await?;
+        cluster.unseal(0).await?;
+        cluster.wait_active().await?;
+        wait_for_cleanup(&cluster.client()?).await?;
+        scenario.log("expired tokens were cleaned up");
+        Ok(())
+    });
 }
 
-async fn nothing_left(root: &Client) -> Outcome<()> {
-    until(
+async fn wait_for_cleanup(root: &Client) -> Outcome<()> {
+    wait_until(
         "all tokens and leases are cleaned up",
-        SOON,
-        async || match counted(root).await? {
+        WAIT_TIMEOUT,
+        async || match quota_count(root).await? {
             0 => Ok(()),
             count => Err(format!("{count} are left")),
         },
@@ -117,7 +114,7 @@ async fn nothing_left(root: &Client) -> Outcome<()> {
 /// One team's many path revocations do not prevent those of others. The initial root token survives
 /// the revocation of all tokens, but a root token that it created does not.
 #[test]
-fn nobody_uses_up_the_revocations_by_path() {
+fn path_revocations_are_unlimited() {
     run(
         "expiration::path_revocations_are_unlimited",
         async |scenario| {
@@ -127,10 +124,10 @@ fn nobody_uses_up_the_revocations_by_path() {
             root.write_policy("team", policy).await.map_err(text)?;
             let request = CreateTokenRequest {
                 policies: vec!["team".to_owned()],
-                ..wish("team")
+                ..token_request("team")
             };
-            let (team, _) = make(&root, request).await?;
-            let team = cluster.node(0)?.client_of(&team);
+            let (team, _) = create_token(&root, request).await?;
+            let team = cluster.node(0)?.client_with_token(&team);
             in_parallel((0..1_100).collect(), WORKERS, |user| {
                 let team = team.clone();
                 async move {
@@ -139,11 +136,16 @@ fn nobody_uses_up_the_revocations_by_path() {
                 }
             })
             .await?;
-            let (second, _) = make(&root, root_wish()).await?;
+            let (second, _) = create_token(&root, root_token_request()).await?;
             root.revoke_prefix("auth/other/login").await.map_err(text)?;
             root.revoke_force("auth/token").await.map_err(text)?;
-            match cluster.node(0)?.client_of(&second).lookup_self().await {
-                Err(error) if refused_token(&error) => {}
+            match cluster
+                .node(0)?
+                .client_with_token(&second)
+                .lookup_self()
+                .await
+            {
+                Err(error) if is_invalid_token(&error) => {}
                 other => return Err(format!("a child root token was not revoked: {other:?}")),
             }
             root.lookup_self().await.map(drop).map_err(text)
@@ -151,7 +153,7 @@ fn nobody_uses_up_the_revocations_by_path() {
     );
 }
 
-fn root_wish() -> CreateTokenRequest {
+fn root_token_request() -> CreateTokenRequest {
     CreateTokenRequest {
         policies: vec!["root".to_owned()],
         ..CreateTokenRequest::default()
@@ -165,8 +167,8 @@ fn a_small_write_to_a_full_cubbyhole_is_small() {
         "expiration::a_small_write_to_a_full_cubbyhole_is_small",
         async |scenario| {
             let cluster = start(scenario, ServerOptions::new(1)?).await?;
-            let (token, _) = make(&cluster.client()?, wish("owner")).await?;
-            let owner = cluster.node(0)?.client_of(&token);
+            let (token, _) = create_token(&cluster.client()?, token_request("owner")).await?;
+            let owner = cluster.node(0)?.client_with_token(&token);
             let put = async |path: &str, size: usize| -> Outcome<()> {
                 let request = WriteRequest {
                     path: format!("cubbyhole/{path}"),
@@ -179,32 +181,34 @@ fn a_small_write_to_a_full_cubbyhole_is_small() {
             let proposed = async || {
                 // The metrics update asynchronously.
                 tokio::time::sleep(Duration::from_millis(200)).await;
-                shown(cluster.node(0)?, "tenure_raft_proposed_bytes_total").await
+                metric_value(cluster.node(0)?, "tenure_raft_proposed_bytes_total").await
             };
             let before = proposed().await?;
-            for number in 0..SMALL {
+            for number in 0..SMALL_SECRETS {
                 put(&format!("small/{number}"), 12).await?;
             }
             let bytes = proposed().await? - before;
-            scenario.say(format!("{bytes} bytes proposed for 50 writes of 20 bytes"));
+            scenario.log(format!("{bytes} bytes proposed for 50 writes of 20 bytes"));
             ensure((1..50_000).contains(&bytes), || format!("{bytes} bytes"))?;
             let read = owner.read("cubbyhole/large", b"").await.map_err(text)?;
-            ensure(read.data.len() > 1_000_000, || "the large secret was truncated".into())?;
-            ends_with_its_token(&cluster, &token).await
+            ensure(read.data.len() > 1_000_000, || {
+                "the large secret was truncated".into()
+            })?;
+            check_cubbyhole_is_deleted(&cluster, &token).await
         },
     );
 }
 
 /// Checks that revoking a token deletes its cubbyhole in the background.
-async fn ends_with_its_token(cluster: &ServerCluster, token: &Secret) -> Outcome<()> {
+async fn check_cubbyhole_is_deleted(cluster: &ServerCluster, token: &Secret) -> Outcome<()> {
     let node = cluster.node(0)?;
-    let operations = async || shown(node, "tenure_raft_proposed_operations_total").await;
+    let operations = async || metric_value(node, "tenure_raft_proposed_operations_total").await;
     let before = operations().await?;
     let root = cluster.client()?;
     root.revoke_token(token).await.map_err(text)?;
-    until("its secrets are deleted", SOON, async || {
+    wait_until("its secrets are deleted", WAIT_TIMEOUT, async || {
         let count = operations().await? - before;
-        ensure(count > SMALL, || format!("{count} operations"))
+        ensure(count > SMALL_SECRETS, || format!("{count} operations"))
     })
     .await
 }

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use tenure_client::{Applied, Client, Health, Secret};
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, Traffic, in_parallel, refused_token, until,
+    Outcome, ServerCluster, Traffic, WAIT_TIMEOUT, in_parallel, is_invalid_token, wait_until,
 };
 use tokio::task::JoinSet;
 
-use crate::{ALL, ensure, make, others, run, text, three, wish};
+use crate::{ALL, create_token, ensure, others, run, text, three_nodes, token_request};
 
 /// Far longer than the maximum election timeout of 0.5 s.
 const PAUSED: Duration = Duration::from_secs(2);
@@ -21,7 +21,7 @@ const PAUSED: Duration = Duration::from_secs(2);
 #[test]
 fn any_node_killed_under_load() {
     run("failover::any_node_killed_under_load", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &ALL, 8)?;
         traffic.wait_acked(100).await?;
         for round in 0..2 + scale() {
@@ -37,7 +37,7 @@ fn any_node_killed_under_load() {
             traffic.wait_acked(100).await?;
             cluster.wait_active().await?;
             let gap = traffic.longest_gap(killed);
-            scenario.say(format!(
+            scenario.log(format!(
                 "node {victim} killed (active: {active}): longest gap {} ms, {} acknowledged",
                 gap.as_millis(),
                 traffic.acked()
@@ -47,16 +47,16 @@ fn any_node_killed_under_load() {
             })?;
             cluster.restart(victim).await?;
             cluster.unseal(victim).await?;
-            cluster.wait_complete().await?;
+            cluster.wait_converged().await?;
             traffic.wait_acked(50).await?;
         }
-        let notes = traffic.finish().await?;
-        scenario.say(format!(
+        let ledger = traffic.finish().await?;
+        scenario.log(format!(
             "{} live, {} revoked",
-            notes.live.len(),
-            notes.revoked.len()
+            ledger.live.len(),
+            ledger.revoked.len()
         ));
-        notes.verify(&cluster, &ALL).await
+        ledger.verify(&cluster, &ALL).await
     });
 }
 
@@ -64,13 +64,13 @@ fn any_node_killed_under_load() {
 #[test]
 fn all_nodes_killed_at_once() {
     run("failover::all_nodes_killed_at_once", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &ALL, 8)?;
         traffic.wait_acked(200).await?;
         for index in ALL {
             cluster.node_mut(index)?.process()?.send_kill();
         }
-        let notes = traffic.finish().await?;
+        let ledger = traffic.finish().await?;
         for index in ALL {
             cluster.node_mut(index)?.kill();
         }
@@ -79,13 +79,13 @@ fn all_nodes_killed_at_once() {
         }
         cluster.unseal_all().await?;
         cluster.wait_active().await?;
-        cluster.wait_complete().await?;
-        scenario.say(format!(
+        cluster.wait_converged().await?;
+        scenario.log(format!(
             "{} live, {} revoked",
-            notes.live.len(),
-            notes.revoked.len()
+            ledger.live.len(),
+            ledger.revoked.len()
         ));
-        notes.verify(&cluster, &ALL).await
+        ledger.verify(&cluster, &ALL).await
     });
 }
 
@@ -94,16 +94,16 @@ fn all_nodes_killed_at_once() {
 ///
 /// Fails if the leader reads local state without checking its leader lease.
 #[test]
-fn a_paused_leader_serves_nothing_old() {
+fn paused_leader_serves_no_stale_reads() {
     run(
-        "failover::paused_leader_serves_no_stale_reads",
+        "failover::paused_leader_serves_no_stale",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             for round in 0..2 * scale() {
                 paused_round(&mut cluster)
                     .await
-                    .map_err(|why| format!("round {round}: {why}"))?;
-                scenario.say(format!("round {round} is over"));
+                    .map_err(|reason| format!("round {round}: {reason}"))?;
+                scenario.log(format!("round {round} is over"));
             }
             Ok(())
         },
@@ -111,35 +111,38 @@ fn a_paused_leader_serves_nothing_old() {
 }
 
 async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
-    let sleeper = cluster.wait_active().await?;
-    let (gone, _) = make(&cluster.client()?, wish("gone")).await?;
-    let (kept, _) = make(&cluster.client()?, wish("kept")).await?;
+    let paused = cluster.wait_active().await?;
+    let (revoked, _) = create_token(&cluster.client()?, token_request("gone")).await?;
+    let (valid, _) = create_token(&cluster.client()?, token_request("kept")).await?;
     // Open connections before the pause, so that requests sent on them queue up at the node.
-    let root = cluster.root_at(sleeper)?.with_deadline(SOON);
-    let own = cluster.node(sleeper)?.client_of(&gone).with_deadline(SOON);
-    root.lookup_token(&gone).await.map_err(text)?;
+    let root = cluster.root_at(paused)?.with_deadline(WAIT_TIMEOUT);
+    let own = cluster
+        .node(paused)?
+        .client_with_token(&revoked)
+        .with_deadline(WAIT_TIMEOUT);
+    root.lookup_token(&revoked).await.map_err(text)?;
     own.lookup_self().await.map_err(text)?;
 
-    cluster.node_mut(sleeper)?.process()?.pause();
+    cluster.node_mut(paused)?.process()?.pause();
     // Queue writes and reads while the node is paused.
     let mut writes = JoinSet::new();
     let mut reads = JoinSet::new();
-    let asleep = Instant::now();
-    let active = cluster.wait_active_but(&[sleeper]).await?;
-    let away = cluster.client_of(&others(sleeper))?;
-    away.revoke_token(&gone).await.map_err(text)?;
+    let paused_at = Instant::now();
+    let active = cluster.wait_active_except(&[paused]).await?;
+    let other_nodes = cluster.client_for_nodes(&others(paused))?;
+    other_nodes.revoke_token(&revoked).await.map_err(text)?;
     for number in 0..20 {
-        let (root, own, gone) = (root.clone(), own.clone(), gone.clone());
+        let (root, own, revoked) = (root.clone(), own.clone(), revoked.clone());
         reads.spawn(late_read(
             if number % 2 == 0 { root.clone() } else { own },
-            gone,
+            revoked,
             number,
         ));
-        let id = format!("late-write-{}-{number}", asleep.elapsed().as_nanos());
+        let id = format!("late-write-{}-{number}", paused_at.elapsed().as_nanos());
         writes.spawn(late_write(root, id));
     }
-    tokio::time::sleep(PAUSED.saturating_sub(asleep.elapsed())).await;
-    cluster.node_mut(sleeper)?.process()?.resume();
+    tokio::time::sleep(PAUSED.saturating_sub(paused_at.elapsed())).await;
+    cluster.node_mut(paused)?.process()?.resume();
 
     while let Some(read) = reads.join_next().await {
         read.map_err(text)??;
@@ -147,22 +150,22 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     // For a while after resuming, every response must reject the revoked token.
     let until_then = Instant::now() + Duration::from_secs(1);
     while Instant::now() < until_then {
-        let asked = root
+        let result = root
             .with_retry_window(Duration::ZERO)
-            .lookup_token(&gone)
+            .lookup_token(&revoked)
             .await;
-        ensure(asked.is_err(), || {
+        ensure(result.is_err(), || {
             "the resumed leader returned a revoked token".into()
         })?;
     }
-    cluster.node(sleeper)?.refuses(&gone).await?;
-    let mut told = Vec::new();
+    cluster.node(paused)?.ensure_rejects(&revoked).await?;
+    let mut outcomes = Vec::new();
     while let Some(write) = writes.join_next().await {
-        told.push(write.map_err(text)?);
+        outcomes.push(write.map_err(text)?);
     }
     cluster.wait_active().await?;
-    cluster.wait_complete().await?;
-    in_parallel(told, 8, |(id, outcome)| {
+    cluster.wait_converged().await?;
+    in_parallel(outcomes, 8, |(id, outcome)| {
         let clients: Vec<Client> = ALL
             .iter()
             .filter_map(|at| cluster.root_at(*at).ok())
@@ -171,18 +174,18 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     })
     .await?;
     for node in &cluster.nodes {
-        node.accepts(&kept).await?;
-        node.refuses(&gone).await?;
+        node.ensure_accepts(&valid).await?;
+        node.ensure_rejects(&revoked).await?;
     }
-    ensure(active != sleeper, || "the paused node stayed active".into())
+    ensure(active != paused, || "the paused node stayed active".into())
 }
 
-async fn late_read(client: Client, gone: Secret, number: usize) -> Outcome<()> {
-    let shown = match number % 2 {
-        0 => client.lookup_token(&gone).await.is_ok(),
+async fn late_read(client: Client, revoked: Secret, number: usize) -> Outcome<()> {
+    let accepted = match number % 2 {
+        0 => client.lookup_token(&revoked).await.is_ok(),
         _ => client.lookup_self().await.is_ok(),
     };
-    ensure(!shown, || {
+    ensure(!accepted, || {
         format!("late read {number}: the resumed leader returned a revoked token")
     })
 }
@@ -191,7 +194,7 @@ async fn late_read(client: Client, gone: Secret, number: usize) -> Outcome<()> {
 async fn late_write(root: Client, id: String) -> (String, Result<(), Applied>) {
     let request = tenure_client::proto::CreateTokenRequest {
         id: Some(id.clone()),
-        ..wish("late")
+        ..token_request("late")
     };
     let outcome = root.create_token(request).await;
     (id, outcome.map(drop).map_err(|error| error.applied()))
@@ -206,7 +209,7 @@ async fn check_late_write(
     for client in clients {
         let found = match client.lookup_token(&Secret::new(id.clone())).await {
             Ok(_) => true,
-            Err(error) if refused_token(&error) => false,
+            Err(error) if is_invalid_token(&error) => false,
             Err(error) => return Err(format!("lookup of a late write: {error}")),
         };
         match outcome {
@@ -224,37 +227,42 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
     run(
         "failover::sealed_nodes_follow_and_unsealed_ones_lead",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let active = cluster.wait_active().await?;
             let rest = others(active);
-            let (open, closed) = (rest[0], rest[1]);
-            let (early, _) = make(&cluster.client()?, wish("early")).await?;
-            cluster.root_at(closed)?.seal().await.map_err(text)?;
+            let (unsealed_node, sealed_node) = (rest[0], rest[1]);
+            let (early, _) = create_token(&cluster.client()?, token_request("early")).await?;
+            cluster.root_at(sealed_node)?.seal().await.map_err(text)?;
             cluster
-                .node(closed)?
+                .node(sealed_node)?
                 .wait_health("tenure.ready", Health::NotServing)
                 .await?;
             // This write is also replicated to the sealed node, which is later part of the quorum.
-            let (late, _) = make(&cluster.client_of(&[active, open])?, wish("late")).await?;
+            let (late, _) = create_token(
+                &cluster.client_for_nodes(&[active, unsealed_node])?,
+                token_request("late"),
+            )
+            .await?;
             cluster.node_mut(active)?.kill();
             let next = cluster.wait_active().await?;
-            ensure(next == open, || {
-                format!("node {next} took over, not the unsealed {open}")
+            ensure(next == unsealed_node, || {
+                format!("node {next} took over, not the unsealed {unsealed_node}")
             })?;
             for token in [&early, &late] {
-                cluster.node(open)?.accepts(token).await?;
+                cluster.node(unsealed_node)?.ensure_accepts(token).await?;
             }
-            let (last, _) = make(&cluster.root_at(open)?, wish("last")).await?;
-            scenario.say("the unsealed node took over");
+            let (last, _) =
+                create_token(&cluster.root_at(unsealed_node)?, token_request("last")).await?;
+            scenario.log("the unsealed node took over");
 
             // Leave no unsealed node: the killed node restarts sealed, and the active node dies.
             cluster.restart(active).await?;
-            cluster.node_mut(open)?.kill();
-            let sealed = [active, closed];
+            cluster.node_mut(unsealed_node)?.kill();
+            let sealed = [active, sealed_node];
             for index in sealed {
-                let refused = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
-                let refused = refused.lookup_token(&last).await;
-                let reason = refused
+                let rejected = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
+                let rejected = rejected.lookup_token(&last).await;
+                let reason = rejected
                     .err()
                     .and_then(|error| error.reason().map(str::to_owned));
                 ensure(reason.as_deref() == Some("SEALED"), || {
@@ -262,23 +270,23 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
                 })?;
             }
             // Unseal the node with the complete log. The other one was down during the last write.
-            cluster.unseal(closed).await?;
+            cluster.unseal(sealed_node).await?;
             let next = cluster.wait_active().await?;
-            ensure(next == closed, || {
-                format!("node {next} is active, not {closed}")
+            ensure(next == sealed_node, || {
+                format!("node {next} is active, not {sealed_node}")
             })?;
             for token in [&early, &late, &last] {
-                cluster.node(closed)?.accepts(token).await?;
+                cluster.node(sealed_node)?.ensure_accepts(token).await?;
             }
-            cluster.wait_writable(SOON).await?;
-            scenario.say("unsealing one node restored service");
+            cluster.wait_writable(WAIT_TIMEOUT).await?;
+            scenario.log("unsealing one node restored service");
             cluster.unseal(active).await?;
-            cluster.restart(open).await?;
-            cluster.unseal(open).await?;
-            cluster.wait_complete().await?;
+            cluster.restart(unsealed_node).await?;
+            cluster.unseal(unsealed_node).await?;
+            cluster.wait_converged().await?;
             for index in ALL {
                 for token in [&early, &late, &last] {
-                    cluster.node(index)?.accepts(token).await?;
+                    cluster.node(index)?.ensure_accepts(token).await?;
                 }
             }
             Ok(())
@@ -289,42 +297,49 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
 /// On SIGTERM under load, the active node transfers leadership, finishes its calls and exits with
 /// 0.
 #[test]
-fn sigterm_hands_over() {
+fn sigterm_transfers_leadership() {
     run("failover::sigterm_transfers_leadership", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         let traffic = Traffic::start(&cluster, &others(active), 4)?;
         traffic.wait_acked(100).await?;
-        let told = Instant::now();
+        let signalled_at = Instant::now();
         cluster.node_mut(active)?.process()?.terminate();
-        let next = cluster.wait_active_but(&[active]).await?;
+        let next = cluster.wait_active_except(&[active]).await?;
         traffic.wait_acked(100).await?;
-        let gap = traffic.longest_gap(told);
+        let gap = traffic.longest_gap(signalled_at);
         let node = cluster.node_mut(active)?;
-        let end = until("the process exits", SOON, async || {
-            node.process()?.exited().ok_or_else(|| "still running".to_owned())
+        let exit = wait_until("the process exits", WAIT_TIMEOUT, async || {
+            node.process()?
+                .exited()
+                .ok_or_else(|| "still running".to_owned())
         })
         .await?;
-        scenario.say(format!("to node {next}; gap {} ms; {end}", gap.as_millis()));
-        ensure(end.success(), || format!("exited with {end}"))?;
+        scenario.log(format!(
+            "to node {next}; gap {} ms; {exit}",
+            gap.as_millis()
+        ));
+        ensure(exit.success(), || format!("exited with {exit}"))?;
         // A transfer does not wait for an election timeout, so it is faster than failover after a
         // crash.
         ensure(gap < Duration::from_millis(1500), || {
             format!("a gap of {gap:?}")
         })?;
-        let notes = traffic.finish().await?;
-        notes.verify(&cluster, &others(active)).await?;
+        let ledger = traffic.finish().await?;
+        ledger.verify(&cluster, &others(active)).await?;
         // Terminating a standby does not change the active node.
         cluster.restart(active).await?;
         cluster.unseal(active).await?;
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
         let node = cluster.node_mut(active)?;
         node.process()?.terminate();
-        let end = until("the standby exits", SOON, async || {
-            node.process()?.exited().ok_or_else(|| "still running".to_owned())
+        let exit = wait_until("the standby exits", WAIT_TIMEOUT, async || {
+            node.process()?
+                .exited()
+                .ok_or_else(|| "still running".to_owned())
         })
         .await?;
-        ensure(end.success(), || format!("the standby exited with {end}"))?;
+        ensure(exit.success(), || format!("the standby exited with {exit}"))?;
         ensure(cluster.wait_active().await? == next, || {
             "the active node changed".into()
         })
@@ -335,32 +350,37 @@ fn sigterm_hands_over() {
 #[test]
 fn step_down_under_load() {
     run("failover::step_down_under_load", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &ALL, 6)?;
         for round in 0..3 * scale() {
             traffic.wait_acked(60).await?;
             let active = cluster.wait_active().await?;
-            let began = Instant::now();
+            let started = Instant::now();
             let through = cluster.root_at((active + 1 + round % 2) % 3)?;
-            until("it steps down", SOON, async || through.step_down().await).await?;
-            until("another node is active", SOON, async || {
-                match cluster.wait_active().await? {
-                    next if next != active => Ok(next),
-                    _ => Err("the same node is still active".to_owned()),
-                }
+            wait_until("it steps down", WAIT_TIMEOUT, async || {
+                through.step_down().await
             })
             .await?;
+            wait_until(
+                "another node is active",
+                WAIT_TIMEOUT,
+                async || match cluster.wait_active().await? {
+                    next if next != active => Ok(next),
+                    _ => Err("the same node is still active".to_owned()),
+                },
+            )
+            .await?;
             traffic.wait_acked(60).await?;
-            let gap = traffic.longest_gap(began);
-            scenario.say(format!("round {round}: longest gap {} ms", gap.as_millis()));
+            let gap = traffic.longest_gap(started);
+            scenario.log(format!("round {round}: longest gap {} ms", gap.as_millis()));
             ensure(gap < Duration::from_secs(5), || format!("a gap of {gap:?}"))?;
         }
-        let notes = traffic.finish().await?;
-        scenario.say(format!(
+        let ledger = traffic.finish().await?;
+        scenario.log(format!(
             "{} live, {} revoked",
-            notes.live.len(),
-            notes.revoked.len()
+            ledger.live.len(),
+            ledger.revoked.len()
         ));
-        notes.verify(&cluster, &ALL).await
+        ledger.verify(&cluster, &ALL).await
     });
 }

@@ -6,34 +6,34 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::{Value, json};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Authority, Outcome, ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, TestCa};
 use tokio::task::JoinSet;
 
-use crate::http_client::{Answer, Http};
+use crate::http_client::{Http, HttpResponse};
 use crate::https_stub::{HttpsStub, header};
-use crate::{ALL, ensure, recipes, run, secrecy, start, three};
+use crate::{ALL, ensure, recipes, run, secrecy, start, three_nodes};
 
 const LOGIN: &str = "auth/github/login";
 const CONFIG: &str = "auth/github/config";
 const RENEW: &str = "auth/token/renew-self";
-const OWN: &str = "auth/token/lookup-self";
+const LOOKUP_SELF: &str = "auth/token/lookup-self";
 /// The organization's ID.
-const ID: u64 = 42;
+const ORG_ID: u64 = 42;
 /// API requests per login: the user, their organizations, their teams, and the empty next page of
 /// teams.
-const QUESTIONS: u64 = 4;
+const REQUESTS_PER_LOGIN: u64 = 4;
 /// Number of concurrent logins.
 const CLIENTS: usize = 12;
 
 /// A fake GitHub API. It accepts tokens of the form `ghp_<name>`. Its members belong to the
 /// organization `acme` and its team `orders`.
-pub struct GitHub {
+pub struct FakeGitHub {
     stub: HttpsStub,
     members: Arc<Mutex<BTreeSet<String>>>,
-    asked: Arc<AtomicU64>,
+    request_count: Arc<AtomicU64>,
 }
 
-impl GitHub {
+impl FakeGitHub {
     pub async fn start(
         cluster: &ServerCluster,
         scenario: &Scenario,
@@ -41,19 +41,19 @@ impl GitHub {
     ) -> Outcome<Self> {
         let members = members.iter().map(|name| (*name).to_owned()).collect();
         let members = Arc::new(Mutex::new(members));
-        let asked = Arc::new(AtomicU64::default());
-        let (known, count) = (Arc::clone(&members), Arc::clone(&asked));
-        let answer = move |head: &str, _: &str| {
+        let request_count = Arc::new(AtomicU64::default());
+        let (known, count) = (Arc::clone(&members), Arc::clone(&request_count));
+        let handler = move |head: &str, _: &str| {
             count.fetch_add(1, Ordering::Relaxed);
             let known = known.lock().unwrap_or_else(PoisonError::into_inner);
-            answer(head, &known)
+            api_response(head, &known)
         };
         let dir = scenario.dir().join("github");
-        let stub = HttpsStub::start(&cluster.authority, &dir, answer).await?;
+        let stub = HttpsStub::start(&cluster.authority, &dir, handler).await?;
         Ok(Self {
             stub,
             members,
-            asked,
+            request_count,
         })
     }
 
@@ -61,10 +61,10 @@ impl GitHub {
         format!("https://{}/api/v3/", self.stub.address)
     }
 
-    pub fn config(&self, authority: &Authority) -> String {
+    pub fn config(&self, authority: &TestCa) -> String {
         let config = json!({
             "organization": "acme",
-            "organization_id": ID,
+            "organization_id": ORG_ID,
             "base_url": self.url(),
             "ca_cert": authority.pem(),
             "token_ttl": "1h",
@@ -72,25 +72,24 @@ impl GitHub {
         config.to_string()
     }
 
-    fn forget(&self, name: &str) {
+    fn remove_member(&self, name: &str) {
         let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         members.remove(name);
     }
 
-    fn has_asked(&self, times: u64) -> Outcome<()> {
-        let asked = self.asked.load(Ordering::Relaxed);
-        ensure(asked == times, || {
-            format!("received {asked} requests, expected {times}")
+    fn ensure_request_count(&self, times: u64) -> Outcome<()> {
+        let actual = self.request_count.load(Ordering::Relaxed);
+        ensure(actual == times, || {
+            format!("received {actual} requests, expected {times}")
         })
     }
 }
 
 /// Responds like GitHub's API, including fields that Tenure does not need.
-fn answer(head: &str, members: &BTreeSet<String>) -> (&'static str, Value) {
+fn api_response(head: &str, members: &BTreeSet<String>) -> (&'static str, Value) {
     let path = head.split(' ').nth(1).unwrap_or_default();
     let path = path.strip_prefix("/api/v3/").unwrap_or_default();
-    let org =
-        json!({ "login": "acme", "id": ID, "node_id": "MDEy", "description": "Makes everything" });
+    let org = json!({ "login": "acme", "id": ORG_ID, "node_id": "MDEy", "description": "Makes everything" });
     let token = header(head, "authorization").strip_prefix("Bearer ghp_");
     let Some(name) = token else {
         return match path {
@@ -138,14 +137,16 @@ pub async fn enable(admin: &mut Http, config: &str) -> Outcome<()> {
         (CONFIG, config),
         ("auth/github/map/teams/orders", r#"{"value":"service"}"#),
     ] {
-        admin.ask("POST", path, body).await?.must_be(204)?;
+        admin.request("POST", path, body).await?.must_be(204)?;
     }
     Ok(())
 }
 
-async fn log_in(http: &mut Http, user: &str) -> Outcome<Answer> {
-    let proof = json!({ "token": format!("ghp_{user}") }).to_string();
-    http.with("").ask("POST", LOGIN, &proof).await
+async fn log_in(http: &mut Http, user: &str) -> Outcome<HttpResponse> {
+    let credentials = json!({ "token": format!("ghp_{user}") }).to_string();
+    http.with_token("")
+        .request("POST", LOGIN, &credentials)
+        .await
 }
 
 /// See "logins at other systems", "github" and "github renewal" in docs/semantics.md.
@@ -159,120 +160,133 @@ fn members_log_in_through_any_node() {
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
-        let github = GitHub::start(&cluster, scenario, &["QZJXKannVWPTGH"]).await?;
+        let github = FakeGitHub::start(&cluster, scenario, &["QZJXKannVWPTGH"]).await?;
         let ann = "QZJXKannVWPTGH";
         let (standby, root) = (cluster.standby().await?, cluster.root());
-        let mut admin = Http::to(&cluster, standby, root.expose()).await?;
+        let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         // No request is sent to a server with an untrusted certificate.
-        enable(&mut admin, &github.config(&Authority::new()?)).await?;
-        let mut http = Http::to(&cluster, standby, "").await?;
+        enable(&mut admin, &github.config(&TestCa::new()?)).await?;
+        let mut http = Http::connect(&cluster, standby, "").await?;
         log_in(&mut http, ann).await?.must_be(503)?;
-        github.has_asked(0)?;
+        github.ensure_request_count(0)?;
 
         let config = github.config(&cluster.authority);
-        admin.ask("POST", CONFIG, &config).await?.must_be(204)?;
+        admin.request("POST", CONFIG, &config).await?.must_be(204)?;
         let nobody = log_in(&mut http, "nobody").await?.must_be(403)?;
-        let stranger = log_in(&mut http, "stranger").await?.must_be(403)?;
-        ensure(nobody.body == stranger.body, || {
-            format!("{nobody:?} {stranger:?}")
+        let non_member = log_in(&mut http, "stranger").await?.must_be(403)?;
+        ensure(nobody.body == non_member.body, || {
+            format!("{nobody:?} {non_member:?}")
         })?;
         // Valid credentials from a disallowed address get the same response.
-        let far = r#"{"token_bound_cidrs":"192.0.2.0/24"}"#;
-        admin.ask("POST", CONFIG, far).await?.must_be(204)?;
+        let other_network = r#"{"token_bound_cidrs":"192.0.2.0/24"}"#;
+        admin
+            .request("POST", CONFIG, other_network)
+            .await?
+            .must_be(204)?;
         let elsewhere = log_in(&mut http, ann).await?.must_be(403)?;
         ensure(nobody.body == elsewhere.body, || {
             format!("{nobody:?} {elsewhere:?}")
         })?;
         admin
-            .ask("POST", CONFIG, r#"{"token_bound_cidrs":""}"#)
+            .request("POST", CONFIG, r#"{"token_bound_cidrs":""}"#)
             .await?
             .must_be(204)?;
 
-        github.asked.store(0, Ordering::Relaxed);
+        github.request_count.store(0, Ordering::Relaxed);
         // Every login tries to create the user's entity. One commit wins, and the others are
         // retried.
-        github.stub.answer_together(CLIENTS);
+        github.stub.respond_in_batches(CLIENTS);
         let mut clients = JoinSet::new();
         for index in 0..CLIENTS {
-            let mut http = Http::to(&cluster, index % 3, "").await?;
+            let mut http = Http::connect(&cluster, index % 3, "").await?;
             clients.spawn(async move { log_in(&mut http, ann).await });
         }
         let (mut token, mut entities) = (String::new(), BTreeSet::new());
-        for answer in clients.join_all().await {
-            let answer = answer?.must_be(200)?;
-            let auth = &answer.json()["auth"];
+        for response in clients.join_all().await {
+            let response = response?.must_be(200)?;
+            let auth = &response.json()["auth"];
             ensure(
                 auth["token_policies"] == json!(["default", "service"])
                     && auth["metadata"] == json!({ "username": ann, "org": "acme" }),
-                || answer.body.clone(),
+                || response.body.clone(),
             )?;
-            entities.insert(answer.text("/auth/entity_id")?);
-            token = answer.text("/auth/client_token")?;
+            entities.insert(response.text("/auth/entity_id")?);
+            token = response.text("/auth/client_token")?;
         }
         ensure(entities.len() == 1, || format!("{entities:?}"))?;
-        github.has_asked(CLIENTS as u64 * QUESTIONS)?;
-        github.stub.answer_together(1);
+        github.ensure_request_count(CLIENTS as u64 * REQUESTS_PER_LOGIN)?;
+        github.stub.respond_in_batches(1);
 
-        http.with(&token)
-            .ask("POST", RENEW, "{}")
+        http.with_token(&token)
+            .request("POST", RENEW, "{}")
             .await?
             .must_be(200)?;
-        github.has_asked((CLIENTS as u64 + 1) * QUESTIONS)?;
-        github.stub.set_away(true);
-        http.ask("POST", RENEW, "{}").await?.must_be(503)?;
-        http.ask("GET", OWN, "").await?.must_be(200)?;
-        github.stub.set_away(false);
-        http.ask("POST", RENEW, "{}").await?.must_be(200)?;
-        github.forget(ann);
-        http.ask("POST", RENEW, "{}").await?.must_be(400)?;
-        let shown = ("a token of GitHub", format!("ghp_{ann}").into_bytes());
-        secrecy::are_written_nowhere(&mut cluster, scenario, &[shown])
+        github.ensure_request_count((CLIENTS as u64 + 1) * REQUESTS_PER_LOGIN)?;
+        github.stub.set_unavailable(true);
+        http.request("POST", RENEW, "{}").await?.must_be(503)?;
+        http.request("GET", LOOKUP_SELF, "").await?.must_be(200)?;
+        github.stub.set_unavailable(false);
+        http.request("POST", RENEW, "{}").await?.must_be(200)?;
+        github.remove_member(ann);
+        http.request("POST", RENEW, "{}").await?.must_be(400)?;
+        let canary = ("a token of GitHub", format!("ghp_{ann}").into_bytes());
+        secrecy::ensure_not_leaked(&mut cluster, scenario, &[canary])
     });
 }
 
 /// See "break glass" in docs/semantics.md.
 #[test]
-fn all_tokens_of_github_end_at_once() {
-    run("github::all_github_tokens_are_revoked_at_once", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let github = GitHub::start(&cluster, scenario, &["ann", "bob"]).await?;
+fn all_github_tokens_are_revoked_at_once() {
+    run("github::all_github_tokens_are_revoked", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let github = FakeGitHub::start(&cluster, scenario, &["ann", "bob"]).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
-        let mut admin = Http::to(&cluster, active, root.expose()).await?;
+        let mut admin = Http::connect(&cluster, active, root.expose()).await?;
         enable(&mut admin, &github.config(&cluster.authority)).await?;
         let others = r#"{"type":"userpass"}"#;
         admin
-            .ask("POST", "sys/auth/github2", others)
+            .request("POST", "sys/auth/github2", others)
             .await?
             .must_be(204)?;
         let user = r#"{"password":"pw"}"#;
-        let made = admin.ask("POST", "auth/github2/users/ann", user).await?;
-        made.must_be(204)?;
-        let mut http = Http::to(&cluster, active, "").await?;
-        let other = http.ask("POST", "auth/github2/login/ann", user).await?;
+        let created = admin
+            .request("POST", "auth/github2/users/ann", user)
+            .await?;
+        created.must_be(204)?;
+        let mut http = Http::connect(&cluster, active, "").await?;
+        let other = http.request("POST", "auth/github2/login/ann", user).await?;
         let other = other.must_be(200)?.text("/auth/client_token")?;
         let mut tokens = Vec::new();
         for index in ALL {
             for user in ["ann", "bob"] {
-                let mut http = Http::to(&cluster, index, "").await?;
-                let answer = log_in(&mut http, user).await?.must_be(200)?;
-                let token = answer.text("/auth/client_token")?;
-                let child = http.with(&token).ask("POST", "auth/token/create", "{}");
+                let mut http = Http::connect(&cluster, index, "").await?;
+                let response = log_in(&mut http, user).await?.must_be(200)?;
+                let token = response.text("/auth/client_token")?;
+                let child = http
+                    .with_token(&token)
+                    .request("POST", "auth/token/create", "{}");
                 tokens.push(child.await?.must_be(200)?.text("/auth/client_token")?);
                 tokens.push(token);
             }
         }
         // Revocation does not depend on GitHub being available.
-        github.stub.set_away(true);
+        github.stub.set_unavailable(true);
         let revoke = "sys/leases/revoke-prefix/auth/github";
-        admin.ask("POST", revoke, "").await?.must_be(204)?;
+        admin.request("POST", revoke, "").await?.must_be(204)?;
         for index in ALL {
-            let mut http = Http::to(&cluster, index, "").await?;
+            let mut http = Http::connect(&cluster, index, "").await?;
             for token in &tokens {
-                http.with(token).ask("GET", OWN, "").await?.must_be(403)?;
+                http.with_token(token)
+                    .request("GET", LOOKUP_SELF, "")
+                    .await?
+                    .must_be(403)?;
             }
-            http.with(&other).ask("GET", OWN, "").await?.must_be(200)?;
+            http.with_token(&other)
+                .request("GET", LOOKUP_SELF, "")
+                .await?
+                .must_be(200)?;
         }
-        github.stub.set_away(false);
+        github.stub.set_unavailable(false);
         log_in(&mut http, "ann").await?.must_be(200).map(drop)
     });
 }
@@ -280,17 +294,18 @@ fn all_tokens_of_github_end_at_once() {
 const RECIPE: &str = include_str!("../../docs/github.md");
 
 #[test]
-fn the_recipe_for_github_works() {
+fn github_guide_works() {
     run("github::github_guide_works", async |scenario| {
-        let cluster = crate::one(scenario).await?;
-        let github = GitHub::start(&cluster, scenario, &["ann"]).await?;
+        let cluster = crate::single_node(scenario).await?;
+        let github = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
         // The guide names no server, so configure the fake as a GitHub Enterprise Server.
         let (at, ca) = (json!(github.url()), json!(cluster.authority.pem()));
         let config = r#"{"organization": "acme""#;
         let local = format!(r#"{config}, "base_url": {at}, "ca_cert": {ca}"#);
         let page = tenure_tests::redirect(RECIPE, &[(config, &local)])?;
-        let known = recipes::follow_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;
-        let password = known.get("password").map(String::as_str);
+        let variables =
+            recipes::follow_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;
+        let password = variables.get("password").map(String::as_str);
         ensure(password == Some("s3cr3t"), || format!("{password:?}"))
     });
 }

@@ -1,7 +1,9 @@
 //! Health checks and watches on both listeners, across seal, unseal and failover.
 
 use tenure_client::Health;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 use tonic::transport::{Channel, Endpoint};
 use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
@@ -13,61 +15,67 @@ const SERVICES: [&str; 3] = ["", "tenure.ready", "tenure.active"];
 
 /// Both listeners report the same three statuses at every stage of a node's lifecycle.
 #[test]
-fn health_through_a_life() {
-    run("health::health_follows_the_node_lifecycle", async |scenario| {
-        let mut cluster =
-            ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
-        let mut watches = Vec::new();
-        for index in 0..3 {
-            watches.push(watch(&cluster, index, "tenure.active").await?);
-        }
-        expect(&cluster, 0, [true, false, false]).await?;
-        cluster.init(5, 3).await?;
-        expect(&cluster, 0, [true, false, false]).await?;
-        cluster.unseal(0).await?;
-        expect(&cluster, 0, [true, true, true]).await?;
-        cluster.unseal_all().await?;
-        cluster.wait_complete().await?;
-        let active = cluster.wait_active().await?;
-        for index in 0..3 {
-            expect(&cluster, index, [true, true, index == active]).await?;
-        }
-        cluster.root_at(active)?.seal().await.map_err(text)?;
-        expect(&cluster, active, [true, false, false]).await?;
-        let next = cluster.wait_active().await?;
-        cluster.unseal(active).await?;
-        expect(&cluster, active, [true, true, false]).await?;
-        cluster.node_mut(next)?.kill();
-        let last = cluster.wait_active().await?;
-        expect(&cluster, last, [true, true, true]).await?;
-        // The watch on the node that was sealed saw NOT_SERVING (2), SERVING (1), then NOT_SERVING.
-        for wanted in [2, 1, 2] {
-            let told = next_of(&mut watches[active]).await?;
-            ensure(told == wanted, || format!("watch: {told}, not {wanted}"))?;
-        }
-        // The last node has lost its quorum, and reports that it is not ready.
-        let rest = (0..3)
-            .find(|index| *index != next && *index != last)
-            .unwrap();
-        cluster.node_mut(last)?.kill();
-        expect(&cluster, rest, [true, false, false]).await
-    });
+fn health_follows_the_node_lifecycle() {
+    run(
+        "health::health_follows_the_node_lifecycle",
+        async |scenario| {
+            let mut cluster =
+                ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?)
+                    .await?;
+            let mut watches = Vec::new();
+            for index in 0..3 {
+                watches.push(watch(&cluster, index, "tenure.active").await?);
+            }
+            expect(&cluster, 0, [true, false, false]).await?;
+            cluster.init(5, 3).await?;
+            expect(&cluster, 0, [true, false, false]).await?;
+            cluster.unseal(0).await?;
+            expect(&cluster, 0, [true, true, true]).await?;
+            cluster.unseal_all().await?;
+            cluster.wait_converged().await?;
+            let active = cluster.wait_active().await?;
+            for index in 0..3 {
+                expect(&cluster, index, [true, true, index == active]).await?;
+            }
+            cluster.root_at(active)?.seal().await.map_err(text)?;
+            expect(&cluster, active, [true, false, false]).await?;
+            let next = cluster.wait_active().await?;
+            cluster.unseal(active).await?;
+            expect(&cluster, active, [true, true, false]).await?;
+            cluster.node_mut(next)?.kill();
+            let last = cluster.wait_active().await?;
+            expect(&cluster, last, [true, true, true]).await?;
+            // The watch on the node that was sealed saw NOT_SERVING (2), SERVING (1), then NOT_SERVING.
+            for expected in [2, 1, 2] {
+                let status = next_status(&mut watches[active]).await?;
+                ensure(status == expected, || {
+                    format!("watch: {status}, not {expected}")
+                })?;
+            }
+            // The last node has lost its quorum, and reports that it is not ready.
+            let rest = (0..3)
+                .find(|index| *index != next && *index != last)
+                .unwrap();
+            cluster.node_mut(last)?.kill();
+            expect(&cluster, rest, [true, false, false]).await
+        },
+    );
 }
 
 /// Waits until both listeners report the `wanted` status for each of `SERVICES`.
-async fn expect(cluster: &ServerCluster, index: usize, wanted: [bool; 3]) -> Outcome<()> {
+async fn expect(cluster: &ServerCluster, index: usize, expected: [bool; 3]) -> Outcome<()> {
     let node = cluster.node(index)?;
-    for (service, wanted) in SERVICES.into_iter().zip(wanted) {
-        let wanted = if wanted {
+    for (service, expected) in SERVICES.into_iter().zip(expected) {
+        let expected = if expected {
             Health::Serving
         } else {
             Health::NotServing
         };
-        node.wait_health(service, wanted).await?;
-        let what = format!("{}: {service:?} over TLS", node.name);
-        until(&what, SOON, async || {
+        node.wait_health(service, expected).await?;
+        let label = format!("{}: {service:?} over TLS", node.name);
+        wait_until(&label, WAIT_TIMEOUT, async || {
             match node.client().health(service).await {
-                Ok(health) if health == wanted => Ok(()),
+                Ok(health) if health == expected => Ok(()),
                 Ok(health) => Err(format!("{health:?}")),
                 Err(error) => Err(error.to_string()),
             }
@@ -92,49 +100,49 @@ async fn watch(
     Ok(client.watch(request).await.map_err(text)?.into_inner())
 }
 
-async fn next_of(watch: &mut tonic::Streaming<HealthCheckResponse>) -> Outcome<i32> {
-    let next = tokio::time::timeout(SOON, watch.message()).await;
-    let next = next.map_err(|_| "the watch sent no update")?.map_err(text)?;
+async fn next_status(watch: &mut tonic::Streaming<HealthCheckResponse>) -> Outcome<i32> {
+    let next = tokio::time::timeout(WAIT_TIMEOUT, watch.message()).await;
+    let next = next
+        .map_err(|_| "the watch sent no update")?
+        .map_err(text)?;
     Ok(next.ok_or("the watch ended")?.status)
 }
 
 /// The plaintext listener serves only the health service.
 #[test]
-fn the_plain_listener_serves_health_alone() {
-    run(
-        "health::plaintext_listener_serves_only_health",
-        async |scenario| {
-            let mut cluster =
-                ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(1)?)
-                    .await?;
-            cluster.init(1, 1).await?;
-            cluster.unseal(0).await?;
-            let address = cluster.node(0)?.health;
-            let plain: Channel = Endpoint::from_shared(format!("http://{address}"))
-                .map_err(text)?
-                .connect_lazy();
-            let root = cluster.root();
-            for path in raw::methods() {
-                let answer = raw::call(&plain, &path, Vec::new(), Some(root.expose())).await;
-                let code = answer.err().map(|status| status.code());
-                ensure(code == Some(tonic::Code::Unimplemented), || {
-                    format!("{path}: {code:?}")
-                })?;
-            }
-            let asked = ServerReflectionClient::new(plain)
-                .server_reflection_info(tokio_stream::once(Default::default()))
-                .await;
-            ensure(asked.is_err(), || "the plaintext listener serves reflection".into())?;
-            // The TLS client port does not accept plaintext.
-            let api = cluster.node(0)?.api;
-            let plain = Endpoint::from_shared(format!("http://{api}"))
-                .map_err(text)?
-                .connect_lazy();
-            let status = "/tenure.v1.SealService/GetSealStatus";
-            let answer = raw::call(&plain, status, Vec::new(), None).await;
-            ensure(answer.is_err(), || {
-                "the client port accepts plaintext".into()
-            })
-        },
-    );
+fn plaintext_listener_serves_only_health() {
+    run("health::plaintext_listener_serves", async |scenario| {
+        let mut cluster =
+            ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(1)?).await?;
+        cluster.init(1, 1).await?;
+        cluster.unseal(0).await?;
+        let address = cluster.node(0)?.health;
+        let plain: Channel = Endpoint::from_shared(format!("http://{address}"))
+            .map_err(text)?
+            .connect_lazy();
+        let root = cluster.root();
+        for path in raw::methods() {
+            let result = raw::call(&plain, &path, Vec::new(), Some(root.expose())).await;
+            let code = result.err().map(|status| status.code());
+            ensure(code == Some(tonic::Code::Unimplemented), || {
+                format!("{path}: {code:?}")
+            })?;
+        }
+        let asked = ServerReflectionClient::new(plain)
+            .server_reflection_info(tokio_stream::once(Default::default()))
+            .await;
+        ensure(asked.is_err(), || {
+            "the plaintext listener serves reflection".into()
+        })?;
+        // The TLS client port does not accept plaintext.
+        let api = cluster.node(0)?.api;
+        let plain = Endpoint::from_shared(format!("http://{api}"))
+            .map_err(text)?
+            .connect_lazy();
+        let status = "/tenure.v1.SealService/GetSealStatus";
+        let result = raw::call(&plain, status, Vec::new(), None).await;
+        ensure(result.is_err(), || {
+            "the client port accepts plaintext".into()
+        })
+    });
 }

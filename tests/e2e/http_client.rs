@@ -16,9 +16,9 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use crate::text;
 
 /// Only a hung node takes longer than this to respond.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest response that the tests expect.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
@@ -27,18 +27,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 pub struct Http {
     stream: Box<dyn Stream>,
     token: Option<String>,
-    left: Vec<u8>,
+    buffered: Vec<u8>,
 }
 
 /// An HTTP response. `head` holds the status line and headers in lower case.
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub head: String,
     pub body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the body as JSON, or `null` if it is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or(Value::Null)
@@ -65,27 +65,31 @@ impl Answer {
 
 impl Http {
     /// Connects to a node over TLS.
-    pub async fn to(cluster: &ServerCluster, index: usize, token: &str) -> Outcome<Self> {
+    pub async fn connect(cluster: &ServerCluster, index: usize, token: &str) -> Outcome<Self> {
         let address = cluster.node(index)?.api;
         let tcp = TcpStream::connect(address).await.map_err(text)?;
         Self::over_tls(cluster, tcp, token).await
     }
 
     /// Connects to any server with a certificate from the cluster's CA.
-    pub async fn at(cluster: &ServerCluster, address: SocketAddr, token: &str) -> Outcome<Self> {
+    pub async fn connect_to(
+        cluster: &ServerCluster,
+        address: SocketAddr,
+        token: &str,
+    ) -> Outcome<Self> {
         let tcp = TcpStream::connect(address).await.map_err(text)?;
         Self::over_tls(cluster, tcp, token).await
     }
 
     /// Connects to a node from the given local address.
-    pub async fn from(
+    pub async fn connect_from(
         cluster: &ServerCluster,
-        from: [u8; 4],
+        source: [u8; 4],
         index: usize,
         token: &str,
     ) -> Outcome<Self> {
         let socket = TcpSocket::new_v4().map_err(text)?;
-        socket.bind((from, 0).into()).map_err(text)?;
+        socket.bind((source, 0).into()).map_err(text)?;
         let tcp = socket
             .connect(cluster.node(index)?.api)
             .await
@@ -108,80 +112,82 @@ impl Http {
         let name = ServerName::IpAddress(address.ip().into());
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
         let tls = connector.connect(name, tcp).await.map_err(text)?;
-        let spoken = tls.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
-        if spoken.as_deref() != Some(b"http/1.1") {
-            return Err(format!("ALPN chose {spoken:?}"));
+        let protocol = tls.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
+        if protocol.as_deref() != Some(b"http/1.1") {
+            return Err(format!("ALPN chose {protocol:?}"));
         }
-        Ok(Self::over(tls, token))
+        Ok(Self::from_stream(tls, token))
     }
 
     /// Connects without TLS.
     pub async fn plain(address: SocketAddr, token: &str) -> Outcome<Self> {
         let tcp = TcpStream::connect(address).await.map_err(text)?;
-        Ok(Self::over(tcp, token))
+        Ok(Self::from_stream(tcp, token))
     }
 
     /// Connects to a Unix socket.
-    pub async fn at_file(path: &Path, token: &str) -> Outcome<Self> {
+    pub async fn unix(path: &Path, token: &str) -> Outcome<Self> {
         let unix = UnixStream::connect(path).await.map_err(text)?;
-        Ok(Self::over(unix, token))
+        Ok(Self::from_stream(unix, token))
     }
 
-    fn over(stream: impl Stream + 'static, token: &str) -> Self {
+    fn from_stream(stream: impl Stream + 'static, token: &str) -> Self {
         Self {
             stream: Box::new(stream),
             token: (!token.is_empty()).then(|| token.to_owned()),
-            left: Vec::new(),
+            buffered: Vec::new(),
         }
     }
 
     /// Sets the token for later requests. An empty string sends none.
-    pub fn with(&mut self, token: &str) -> &mut Self {
+    pub fn with_token(&mut self, token: &str) -> &mut Self {
         self.token = (!token.is_empty()).then(|| token.to_owned());
         self
     }
 
     /// Sends a request for a path under `/v1/`.
-    pub async fn ask(&mut self, verb: &str, path: &str, body: &str) -> Outcome<Answer> {
+    pub async fn request(&mut self, method: &str, path: &str, body: &str) -> Outcome<HttpResponse> {
         let token = match &self.token {
             Some(token) => format!("x-vault-token: {token}\r\n"),
             None => String::new(),
         };
-        self.send(verb, &format!("/v1/{path}"), &token, body).await
+        self.send(method, &format!("/v1/{path}"), &token, body)
+            .await
     }
 
     /// Sends a request with custom headers, each terminated by CRLF. Does not add the token.
     pub async fn send(
         &mut self,
-        verb: &str,
+        method: &str,
         target: &str,
         headers: &str,
         body: &str,
-    ) -> Outcome<Answer> {
+    ) -> Outcome<HttpResponse> {
         let length = match body {
             "" => String::new(),
             body => format!("content-length: {}\r\n", body.len()),
         };
-        let request = format!("{verb} {target} HTTP/1.1\r\nhost: a\r\n{headers}{length}\r\n{body}");
-        self.raw(request.as_bytes(), verb == "HEAD").await
+        let request =
+            format!("{method} {target} HTTP/1.1\r\nhost: a\r\n{headers}{length}\r\n{body}");
+        self.raw(request.as_bytes(), method == "HEAD").await
     }
 
     /// Sends raw bytes and returns the response.
-    pub async fn raw(&mut self, bytes: &[u8], without_body: bool) -> Outcome<Answer> {
+    pub async fn raw(&mut self, bytes: &[u8], without_body: bool) -> Outcome<HttpResponse> {
         let exchange = async {
             self.stream.write_all(bytes).await.map_err(text)?;
             self.stream.flush().await.map_err(text)?;
             self.read(without_body).await
         };
-        let answer = tokio::time::timeout(PATIENCE, exchange).await;
-        answer.map_err(|_| "timed out waiting for the response".to_owned())?
+        let result = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await;
+        result.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
     /// Sends the head of a request, including the token. The caller sends the body.
-    pub async fn begin(&mut self, verb: &str, target: &str, headers: &str) -> Outcome<()> {
+    pub async fn begin(&mut self, method: &str, target: &str, headers: &str) -> Outcome<()> {
         let token = self.token.clone().unwrap_or_default();
         let head = format!(
-            "{verb} {target} HTTP/1.1\r\nhost: a\r\nx-vault-token: {token}\r\n{headers}\r\n"
+            "{method} {target} HTTP/1.1\r\nhost: a\r\nx-vault-token: {token}\r\n{headers}\r\n"
         );
         self.stream.write_all(head.as_bytes()).await.map_err(text)
     }
@@ -200,29 +206,34 @@ impl Http {
             return Err(head);
         }
         match head.contains("transfer-encoding: chunked") {
-            true => unchunked(&body),
+            true => decode_chunked(&body),
             false => Ok(body),
         }
     }
 
     /// Uploads a file of any size and returns the response.
-    pub async fn upload(&mut self, verb: &str, target: &str, file: &[u8]) -> Outcome<Answer> {
+    pub async fn upload(
+        &mut self,
+        method: &str,
+        target: &str,
+        file: &[u8],
+    ) -> Outcome<HttpResponse> {
         let length = format!("content-length: {}\r\n", file.len());
-        self.begin(verb, target, &length).await?;
+        self.begin(method, target, &length).await?;
         // A node may reject the upload before it has read all of it.
         let _ = self.stream.write_all(file).await;
         let _ = self.stream.flush().await;
-        let answer = tokio::time::timeout(PATIENCE, self.read(false)).await;
-        answer.map_err(|_| "timed out waiting for the response".to_owned())?
+        let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.read(false)).await;
+        result.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
-    async fn read(&mut self, without_body: bool) -> Outcome<Answer> {
+    async fn read(&mut self, without_body: bool) -> Outcome<HttpResponse> {
         let head = loop {
-            let end = self.left.windows(4).position(|w| w == b"\r\n\r\n");
+            let end = self.buffered.windows(4).position(|w| w == b"\r\n\r\n");
             if let Some(end) = end {
-                break self.left.drain(..end + 4).collect::<Vec<u8>>();
+                break self.buffered.drain(..end + 4).collect::<Vec<u8>>();
             }
-            self.more().await?;
+            self.fill_buffer().await?;
         };
         let head = String::from_utf8(head).map_err(text)?.to_lowercase();
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
@@ -236,25 +247,25 @@ impl Http {
         } else {
             length.map_err(text)?
         };
-        while self.left.len() < length {
-            self.more().await?;
+        while self.buffered.len() < length {
+            self.fill_buffer().await?;
         }
-        let body = self.left.drain(..length).collect();
-        Ok(Answer {
+        let body = self.buffered.drain(..length).collect();
+        Ok(HttpResponse {
             status,
             head,
             body: String::from_utf8(body).map_err(text)?,
         })
     }
 
-    async fn more(&mut self) -> Outcome<()> {
+    async fn fill_buffer(&mut self) -> Outcome<()> {
         let mut buffer = vec![0; 16 << 10];
         let count = self.stream.read(&mut buffer).await.map_err(text)?;
         if count == 0 {
             return Err("the connection was closed".to_owned());
         }
-        self.left.extend_from_slice(&buffer[..count]);
-        if self.left.len() > ANSWER_BYTES_MAX {
+        self.buffered.extend_from_slice(&buffer[..count]);
+        if self.buffered.len() > RESPONSE_BYTES_MAX {
             return Err("the response is too large".to_owned());
         }
         Ok(())
@@ -262,7 +273,7 @@ impl Http {
 }
 
 /// Decodes a body with chunked transfer encoding.
-fn unchunked(mut body: &[u8]) -> Outcome<Vec<u8>> {
+fn decode_chunked(mut body: &[u8]) -> Outcome<Vec<u8>> {
     let mut whole = Vec::new();
     loop {
         let end = body.windows(2).position(|two| two == b"\r\n");

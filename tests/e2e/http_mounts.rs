@@ -5,26 +5,27 @@ use serde_json::json;
 use tenure_client::Secret;
 
 use crate::http_rows::Rows;
-use crate::{ensure, run, text, three};
+use crate::{ensure, run, text, three_nodes};
 
 /// See "mounts" and "some sys paths answer at both places" in docs/semantics.md.
 #[test]
 fn mounts() {
     run("http_mounts::mounts", async |scenario| {
-        let cluster = three(scenario).await?;
-        let mut rows = Rows::of(&cluster, cluster.root().expose()).await?;
+        let cluster = three_nodes(scenario).await?;
+        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
         let full = r#"{"type":"kv-v2","description":"d","local":false,"seal_wrap":false,
             "config":{"default_lease_ttl":"1h","max_lease_ttl":"","force_no_cache":false}}"#;
-        let shown = r#"{"type":"kv","description":"d","options":{"version":"2"},
+        let mount_json = r#"{"type":"kv","description":"d","options":{"version":"2"},
             "config":{"default_lease_ttl":3600,"max_lease_ttl":0}}"#;
         let tuned = r#"{"default_lease_ttl":3600,"max_lease_ttl":2764800,"description":"d"}"#;
-        let at =
-            |name: &str, what: &str| format!(r#"{{"{name}":{what},"data":{{"{name}":{what}}}}}"#);
-        let both = |what: &str| format!(r#"{{"data":{what},{}"#, &what[1..]);
+        let at = |name: &str, label: &str| {
+            format!(r#"{{"{name}":{label},"data":{{"{name}":{label}}}}}"#)
+        };
+        let both = |label: &str| format!(r#"{{"data":{label},{}"#, &label[1..]);
         let token = r#"{"type":"token"}"#;
-        rows.all(&[
+        rows.check_all(&[
             ("POST", "sys/mounts/a/b", full, 204, ""),
-            ("GET", "sys/mounts", "", 200, &at("a/b/", shown)),
+            ("GET", "sys/mounts", "", 200, &at("a/b/", mount_json)),
             (
                 "GET",
                 "sys/mounts",
@@ -32,9 +33,9 @@ fn mounts() {
                 200,
                 &at("cubbyhole/", r#"{"type":"cubbyhole"}"#),
             ),
-            ("GET", "sys/mounts/a/b", "", 200, &both(shown)),
+            ("GET", "sys/mounts/a/b", "", 200, &both(mount_json)),
             ("GET", "sys/mounts/a/b/tune", "", 200, &both(tuned)),
-            ("GET", "sys/mounts/a/b/", "", 200, shown),
+            ("GET", "sys/mounts/a/b/", "", 200, mount_json),
             ("GET", "sys/auth", "", 200, &at("token/", token)),
             ("GET", "sys/auth/token", "", 200, token),
             (
@@ -148,11 +149,11 @@ fn mounts() {
         ])
         .await?;
         let odd = r#"{"type":"kv","config":{"colour":"red"},"shape":true}"#;
-        let warned = rows.ask(("POST", "sys/mounts/odd", odd, 200, "")).await?;
-        let said = warned.text("/warnings/0")?;
-        ensure(said.contains("config.colour, shape"), || said.clone())?;
+        let warned = rows.check(("POST", "sys/mounts/odd", odd, 200, "")).await?;
+        let message = warned.text("/warnings/0")?;
+        ensure(message.contains("config.colour, shape"), || message.clone())?;
         // Upgrade kv to version 2 in place.
-        rows.all(&[
+        rows.check_all(&[
             ("PUT", "odd/x", r#"{"k":"v"}"#, 204, ""),
             (
                 "POST",
@@ -172,26 +173,28 @@ fn mounts() {
             ("GET", "odd/data/x", "", 404, ""),
         ])
         .await?;
-        moves(&mut rows).await
+        check_remount(&mut rows).await
     });
 }
 
 /// Vault remounts asynchronously and returns a `migration_id`. Tenure returns one too, but finishes
 /// before responding.
-async fn moves(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome<()> {
-    rows.ask(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, ""))
+async fn check_remount(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome<()> {
+    rows.check(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, ""))
         .await?;
-    let wish = r#"{"from":"a/b/","to":"moved"}"#;
-    let moved = rows.ask(("POST", "sys/remount", wish, 200, "")).await?;
+    let request_body = r#"{"from":"a/b/","to":"moved"}"#;
+    let moved = rows
+        .check(("POST", "sys/remount", request_body, 200, ""))
+        .await?;
     let id = moved.text("/data/migration_id")?;
     ensure(moved.text("/migration_id")? == id, || moved.body.clone())?;
     let status = format!("sys/remount/status/{id}");
-    let wanted = format!(
+    let expected = format!(
         r#"{{"data":{{"migration_id":"{id}","migration_info":
             {{"source_mount":"a/b/","target_mount":"moved/","status":"success"}}}}}}"#
     );
-    rows.all(&[
-        ("GET", &status, "", 200, &wanted),
+    rows.check_all(&[
+        ("GET", &status, "", 200, &expected),
         ("GET", "sys/remount/status/x", "", 400, ""),
         (
             "GET",
@@ -229,78 +232,81 @@ async fn moves(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome<()> {
 /// Clients look up a mount before reading a secret from it. Any permission inside the mount is
 /// enough for that, over both gRPC and HTTP.
 #[test]
-fn a_right_in_a_mount_shows_the_mount() {
-    run("http_mounts::permission_in_a_mount_allows_looking_it_up", async |scenario| {
-        let cluster = three(scenario).await?;
-        let mut rows = Rows::of(&cluster, cluster.root().expose()).await?;
-        let policy = r#"path "kv/data/team/*" { capabilities = ["read", "create"] }"#;
-        let policy = json!({ "policy": policy }).to_string();
-        let wish = r#"{"policies":["team"],"ttl":"1h"}"#;
-        rows.all(&[
-            ("POST", "sys/mounts/kv", r#"{"type":"kv-v2"}"#, 204, ""),
-            ("POST", "sys/mounts/other", r#"{"type":"generic"}"#, 204, ""),
-            ("GET", "sys/mounts/other", "", 200, r#"{"type":"generic"}"#),
-            ("PUT", "sys/policies/acl/team", &policy, 204, ""),
-        ])
-        .await?;
-        let made = rows
-            .ask(("POST", "auth/token/create", wish, 200, ""))
-            .await?;
-        let token = made.text("/auth/client_token")?;
-        rows.with(&token)
-            .all(&[
-                (
-                    "GET",
-                    "sys/internal/ui/mounts/kv/team/x",
-                    "",
-                    200,
-                    r#"{"data":{"path":"kv/"}}"#,
-                ),
-                (
-                    "GET",
-                    "sys/internal/ui/mounts/kv",
-                    "",
-                    200,
-                    r#"{"data":{"type":"kv"}}"#,
-                ),
-                ("GET", "sys/internal/ui/mounts/other/x", "", 403, ""),
-                ("GET", "sys/internal/ui/mounts/none/x", "", 403, ""),
-                ("GET", "sys/mounts", "", 403, ""),
-                ("GET", "sys/mounts/kv", "", 403, ""),
-                ("GET", "sys/mounts/kv/tune", "", 403, ""),
-                ("GET", "sys/auth", "", 403, ""),
-                ("DELETE", "sys/mounts/kv", "", 403, ""),
-                ("POST", "sys/remount", r#"{"from":"kv","to":"c"}"#, 403, ""),
-                ("PUT", "kv/data/team/x", r#"{"data":{"k":"v"}}"#, 200, ""),
-                ("GET", "kv/data/team/x", "", 200, ""),
+fn permission_in_a_mount_allows_looking_it_up() {
+    run(
+        "http_mounts::permission_in_a_mount_allows",
+        async |scenario| {
+            let cluster = three_nodes(scenario).await?;
+            let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
+            let policy = r#"path "kv/data/team/*" { capabilities = ["read", "create"] }"#;
+            let policy = json!({ "policy": policy }).to_string();
+            let request_body = r#"{"policies":["team"],"ttl":"1h"}"#;
+            rows.check_all(&[
+                ("POST", "sys/mounts/kv", r#"{"type":"kv-v2"}"#, 204, ""),
+                ("POST", "sys/mounts/other", r#"{"type":"generic"}"#, 204, ""),
+                ("GET", "sys/mounts/other", "", 200, r#"{"type":"generic"}"#),
+                ("PUT", "sys/policies/acl/team", &policy, 204, ""),
             ])
             .await?;
-        let seen = rows
-            .ask(("GET", "sys/internal/ui/mounts", "", 200, ""))
-            .await?
-            .json();
-        let names = seen["data"]["secret"]
-            .as_object()
-            .map(|all| all.keys().cloned().collect());
-        let names: Vec<String> = names.unwrap_or_default();
-        let shows = |name: &str| names.iter().any(|one| one == name);
-        ensure(
-            shows("kv/") && shows("cubbyhole/") && !shows("other/"),
-            || seen.to_string(),
-        )?;
-        for node in &cluster.nodes {
-            let client = node.client_of(&Secret::new(token.clone()));
-            let found = client.get_mount("kv/team/x").await.map_err(text)?;
-            ensure(found.path == "kv/", || found.path.clone())?;
-            let refused = client.get_mount("other/x").await.err();
-            let reason = refused.as_ref().and_then(|error| error.reason());
-            ensure(reason == Some("PERMISSION_DENIED"), || {
-                format!("{reason:?}")
-            })?;
-        }
-        rows.with("")
-            .ask(("GET", "sys/internal/ui/mounts", "", 403, ""))
-            .await
-            .map(drop)
-    });
+            let created = rows
+                .check(("POST", "auth/token/create", request_body, 200, ""))
+                .await?;
+            let token = created.text("/auth/client_token")?;
+            rows.with_token(&token)
+                .check_all(&[
+                    (
+                        "GET",
+                        "sys/internal/ui/mounts/kv/team/x",
+                        "",
+                        200,
+                        r#"{"data":{"path":"kv/"}}"#,
+                    ),
+                    (
+                        "GET",
+                        "sys/internal/ui/mounts/kv",
+                        "",
+                        200,
+                        r#"{"data":{"type":"kv"}}"#,
+                    ),
+                    ("GET", "sys/internal/ui/mounts/other/x", "", 403, ""),
+                    ("GET", "sys/internal/ui/mounts/none/x", "", 403, ""),
+                    ("GET", "sys/mounts", "", 403, ""),
+                    ("GET", "sys/mounts/kv", "", 403, ""),
+                    ("GET", "sys/mounts/kv/tune", "", 403, ""),
+                    ("GET", "sys/auth", "", 403, ""),
+                    ("DELETE", "sys/mounts/kv", "", 403, ""),
+                    ("POST", "sys/remount", r#"{"from":"kv","to":"c"}"#, 403, ""),
+                    ("PUT", "kv/data/team/x", r#"{"data":{"k":"v"}}"#, 200, ""),
+                    ("GET", "kv/data/team/x", "", 200, ""),
+                ])
+                .await?;
+            let seen = rows
+                .check(("GET", "sys/internal/ui/mounts", "", 200, ""))
+                .await?
+                .json();
+            let names = seen["data"]["secret"]
+                .as_object()
+                .map(|all| all.keys().cloned().collect());
+            let names: Vec<String> = names.unwrap_or_default();
+            let is_listed = |name: &str| names.iter().any(|one| one == name);
+            ensure(
+                is_listed("kv/") && is_listed("cubbyhole/") && !is_listed("other/"),
+                || seen.to_string(),
+            )?;
+            for node in &cluster.nodes {
+                let client = node.client_with_token(&Secret::new(token.clone()));
+                let found = client.get_mount("kv/team/x").await.map_err(text)?;
+                ensure(found.path == "kv/", || found.path.clone())?;
+                let rejection = client.get_mount("other/x").await.err();
+                let reason = rejection.as_ref().and_then(|error| error.reason());
+                ensure(reason == Some("PERMISSION_DENIED"), || {
+                    format!("{reason:?}")
+                })?;
+            }
+            rows.with_token("")
+                .check(("GET", "sys/internal/ui/mounts", "", 403, ""))
+                .await
+                .map(drop)
+        },
+    );
 }

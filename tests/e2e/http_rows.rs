@@ -5,7 +5,7 @@ use serde_json::Value;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
 use crate::ensure;
-use crate::http_client::{Answer, Http};
+use crate::http_client::{Http, HttpResponse};
 
 /// The method, the path under `/v1/`, the body, the expected status and the expected JSON. The
 /// response may have extra fields. An empty string skips the body check.
@@ -20,10 +20,10 @@ pub struct Rows {
 
 impl Rows {
     /// Connects to every node.
-    pub async fn of(cluster: &ServerCluster, token: &str) -> Outcome<Self> {
+    pub async fn connect(cluster: &ServerCluster, token: &str) -> Outcome<Self> {
         let mut nodes = Vec::new();
         for index in 0..cluster.nodes.len() {
-            nodes.push(Http::to(cluster, index, token).await?);
+            nodes.push(Http::connect(cluster, index, token).await?);
         }
         let token = token.to_owned();
         Ok(Self {
@@ -34,14 +34,14 @@ impl Rows {
     }
 
     /// Sets the token for later requests.
-    pub fn with(&mut self, token: &str) -> &mut Self {
+    pub fn with_token(&mut self, token: &str) -> &mut Self {
         self.token = token.to_owned();
         self
     }
 
     /// Sends a request to the next node without checking the response.
-    pub async fn send(&mut self, verb: &str, path: &str, body: &str) -> Outcome<Answer> {
-        let kind = match verb {
+    pub async fn send(&mut self, method: &str, path: &str, body: &str) -> Outcome<HttpResponse> {
+        let content_type = match method {
             "PATCH" => "content-type: application/merge-patch+json\r\n",
             _ => "",
         };
@@ -53,40 +53,43 @@ impl Rows {
         let at = self.next % self.nodes.len();
         let http = self.nodes.get_mut(at).ok_or("no node")?;
         let target = format!("/v1/{path}");
-        let headers = format!("{token}{kind}");
-        http.send(verb, &target, &headers, body).await
+        let headers = format!("{token}{content_type}");
+        http.send(method, &target, &headers, body).await
     }
 
     /// Sends a request to the next node and checks the response.
-    pub async fn ask(&mut self, row: Row<'_>) -> Outcome<Answer> {
-        let (verb, path, body, status, wanted) = row;
-        let answer = self.send(verb, path, body).await?;
+    pub async fn check(&mut self, row: Row<'_>) -> Outcome<HttpResponse> {
+        let (method, path, body, status, expected) = row;
+        let response = self.send(method, path, body).await?;
         let at = self.next % self.nodes.len();
-        let said =
-            || format!("{verb} {path} {body:.80} at node {at}: {answer:?}, not {status} {wanted}");
-        ensure(answer.status == status, said)?;
-        if !wanted.is_empty() {
-            let wanted: Value = serde_json::from_str(wanted).map_err(crate::text)?;
-            ensure(is_within(&wanted, &answer.json()), said)?;
+        let describe = || {
+            format!(
+                "{method} {path} {body:.80} at node {at}: {response:?}, not {status} {expected}"
+            )
+        };
+        ensure(response.status == status, describe)?;
+        if !expected.is_empty() {
+            let expected: Value = serde_json::from_str(expected).map_err(crate::text)?;
+            ensure(is_subset(&expected, &response.json()), describe)?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Checks all rows in order.
-    pub async fn all(&mut self, rows: &[Row<'_>]) -> Outcome<()> {
+    pub async fn check_all(&mut self, rows: &[Row<'_>]) -> Outcome<()> {
         for row in rows {
-            self.ask(*row).await?;
+            self.check(*row).await?;
         }
         Ok(())
     }
 }
 
 /// Returns whether `whole` contains every field of `part`, recursively.
-fn is_within(part: &Value, whole: &Value) -> bool {
+fn is_subset(part: &Value, whole: &Value) -> bool {
     match (part, whole) {
         (Value::Object(part), Value::Object(whole)) => part
             .iter()
-            .all(|(name, value)| whole.get(name).is_some_and(|other| is_within(value, other))),
+            .all(|(name, value)| whole.get(name).is_some_and(|other| is_subset(value, other))),
         (part, whole) => part == whole,
     }
 }

@@ -6,16 +6,16 @@ use tenure_tests::server_cluster::{Outcome, ServerOptions};
 
 use crate::http_client::Http;
 use crate::http_rows::Rows;
-use crate::{ensure, run, text, three};
+use crate::{ensure, run, text, three_nodes};
 
 /// See "kv v1", "envelope", "errors" and "methods" in docs/semantics.md.
 #[test]
 fn kv1() {
     run("http_secrets::kv1", async |scenario| {
-        let cluster = three(scenario).await?;
-        let mut rows = Rows::of(&cluster, cluster.root().expose()).await?;
+        let cluster = three_nodes(scenario).await?;
+        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
         let none = r#"{"errors":[]}"#;
-        rows.all(&[
+        rows.check_all(&[
             ("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""),
             ("GET", "kv/a", "", 404, none),
             ("LIST", "kv/", "", 404, none),
@@ -97,39 +97,39 @@ fn kv1() {
         .await?;
         // Numbers round-trip exactly.
         let exact = r#"{"n":12345678901234567890,"f":0.10,"e":1.5e40}"#;
-        rows.ask(("PUT", "kv/n", exact, 204, "")).await?;
-        let read = rows.ask(("GET", "kv/n", "", 200, "")).await?;
+        rows.check(("PUT", "kv/n", exact, 204, "")).await?;
+        let read = rows.check(("GET", "kv/n", "", 200, "")).await?;
         ensure(read.body.contains(exact), || read.body.clone())?;
         let large = format!(r#"{{"a":"{}"}}"#, "b".repeat(900 << 10));
-        rows.ask(("PUT", "kv/large", &large, 204, "")).await?;
-        let read = rows.ask(("GET", "kv/large", "", 200, "")).await?;
+        rows.check(("PUT", "kv/large", &large, 204, "")).await?;
+        let read = rows.check(("GET", "kv/large", "", 200, "")).await?;
         ensure(read.body.contains(&large), || "cut".to_owned())?;
         let larger = format!(r#"{{"a":"{}"}}"#, "b".repeat(1100 << 10));
-        rows.ask(("PUT", "kv/large", &larger, 413, "")).await?;
-        bombs(&mut rows).await
+        rows.check(("PUT", "kv/large", &larger, 413, "")).await?;
+        check_json_bombs(&mut rows).await
     });
 }
 
 /// Checks that small bodies that would expand in memory are rejected.
-async fn bombs(rows: &mut Rows) -> Outcome<()> {
+async fn check_json_bombs(rows: &mut Rows) -> Outcome<()> {
     let deep = format!(r#"{{"a":{}1{}}}"#, "[".repeat(50_000), "]".repeat(50_000));
     let wide = format!(r#"{{"a":[{}]}}"#, vec!["[]"; 100_000].join(","));
     for body in [deep, wide] {
-        rows.ask(("PUT", "kv/bomb", &body, 400, "")).await?;
+        rows.check(("PUT", "kv/bomb", &body, 400, "")).await?;
     }
-    rows.ask(("GET", "kv/bomb", "", 404, "")).await.map(drop)
+    rows.check(("GET", "kv/bomb", "", 404, "")).await.map(drop)
 }
 
 /// See "kv v2" in docs/semantics.md.
 #[test]
 fn kv2() {
     run("http_secrets::kv2", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.root();
-        let mut rows = Rows::of(&cluster, root.expose()).await?;
+        let mut rows = Rows::connect(&cluster, root.expose()).await?;
         let v2 = r#"{"type":"kv","options":{"version":"2"}}"#;
         let deleted = r#"{"data":{"data":null,"metadata":{"version":2,"destroyed":false}}}"#;
-        rows.all(&[
+        rows.check_all(&[
             ("POST", "sys/mounts/kv", v2, 204, ""),
             (
                 "GET",
@@ -262,11 +262,11 @@ fn kv2() {
             ("PUT", "kv/a", r#"{"k":"v"}"#, 404, r#"{"data":null}"#),
         ])
         .await?;
-        let told = rows.ask(("GET", "kv/a", "", 404, "")).await?;
-        ensure(told.text("/warnings/0")?.contains("data/"), || {
-            told.body.clone()
+        let response = rows.check(("GET", "kv/a", "", 404, "")).await?;
+        ensure(response.text("/warnings/0")?.contains("data/"), || {
+            response.body.clone()
         })?;
-        let good = format!("x-vault-token: {}\r\n", root.expose());
+        let token_header = format!("x-vault-token: {}\r\n", root.expose());
         for (kind, status) in [
             ("", 415),
             ("content-type: application/json\r\n", 415),
@@ -275,11 +275,11 @@ fn kv2() {
                 404,
             ),
         ] {
-            let mut http = Http::to(&cluster, 0, "").await?;
+            let mut http = Http::connect(&cluster, 0, "").await?;
             let (path, body) = ("/v1/kv/data/none", r#"{"data":{"a":"1"}}"#);
-            let headers = format!("{good}{kind}");
-            let answer = http.send("PATCH", path, &headers, body).await?;
-            answer.must_be(status)?;
+            let headers = format!("{token_header}{kind}");
+            let reply = http.send("PATCH", path, &headers, body).await?;
+            reply.must_be(status)?;
             // Without a token, the response is always 403.
             http.send("PATCH", path, kind, body).await?.must_be(403)?;
         }
@@ -289,18 +289,18 @@ fn kv2() {
 
 /// See "cubbyhole", "unknown paths" and "default policy" in docs/semantics.md.
 #[test]
-fn cubbyholes_and_paths_of_nobody() {
-    run("http_secrets::cubbyholes_and_unmounted_paths", async |scenario| {
-        let cluster = three(scenario).await?;
+fn cubbyholes_and_unmounted_paths() {
+    run("http_secrets::cubbyholes_and_unmounted", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.root();
-        let mut rows = Rows::of(&cluster, root.expose()).await?;
-        let wish = r#"{"policies":["default"],"ttl":"1h"}"#;
-        let made = rows
-            .ask(("POST", "auth/token/create", wish, 200, ""))
+        let mut rows = Rows::connect(&cluster, root.expose()).await?;
+        let request_body = r#"{"policies":["default"],"ttl":"1h"}"#;
+        let created = rows
+            .check(("POST", "auth/token/create", request_body, 200, ""))
             .await?;
-        let (token, none) = (made.text("/auth/client_token")?, r#"{"errors":[]}"#);
-        rows.with(&token)
-            .all(&[
+        let (token, none) = (created.text("/auth/client_token")?, r#"{"errors":[]}"#);
+        rows.with_token(&token)
+            .check_all(&[
                 ("PUT", "cubbyhole/a/b", r#"{"k":"v"}"#, 204, ""),
                 (
                     "GET",
@@ -326,8 +326,8 @@ fn cubbyholes_and_paths_of_nobody() {
                 ("GET", "sys/nothing", "", 403, ""),
             ])
             .await?;
-        rows.with(root.expose())
-            .all(&[
+        rows.with_token(root.expose())
+            .check_all(&[
                 ("GET", "cubbyhole/a/b", "", 404, none),
                 ("GET", "kv/a", "", 404, ""),
                 ("PUT", "kv/a", r#"{"k":"v"}"#, 404, ""),
@@ -345,10 +345,12 @@ fn cubbyholes_and_paths_of_nobody() {
                 ),
             ])
             .await?;
-        let told = rows.ask(("GET", "kv/a", "", 404, "")).await?;
+        let response = rows.check(("GET", "kv/a", "", 404, "")).await?;
         ensure(
-            told.text("/errors/0")?.starts_with("no handler for route"),
-            || told.body.clone(),
+            response
+                .text("/errors/0")?
+                .starts_with("no handler for route"),
+            || response.body.clone(),
         )?;
         // A caller without a token cannot tell which paths exist.
         for row in [
@@ -356,10 +358,10 @@ fn cubbyholes_and_paths_of_nobody() {
             ("PUT", "cubbyhole/a", r#"{"k":"v"}"#, 403, ""),
             ("LIST", "cubbyhole", "", 403, ""),
         ] {
-            rows.with("").ask(row).await?;
+            rows.with_token("").check(row).await?;
         }
-        rows.with(&token)
-            .all(&[
+        rows.with_token(&token)
+            .check_all(&[
                 ("POST", "auth/token/revoke-self", "", 204, ""),
                 ("GET", "cubbyhole/a/b", "", 403, ""),
             ])
@@ -370,53 +372,56 @@ fn cubbyholes_and_paths_of_nobody() {
 /// A list is one call, regardless of its number of pages. It consumes one use of the token and
 /// reads one consistent state.
 #[test]
-fn a_list_is_one_use_and_one_state() {
-    run("http_secrets::list_consumes_one_use_and_reads_one_state", async |scenario| {
-        let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
-        let root = cluster.root();
-        let mut rows = Rows::of(&cluster, root.expose()).await?;
-        rows.ask(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
-            .await?;
-        // More names than fit on one page.
-        let names = 1_203;
-        for index in 0..names {
-            let path = format!("kv/n{index:04}");
-            rows.ask(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
-        }
-        let reader = r#"path "kv/*" { capabilities = ["list"] }
+fn list_consumes_one_use_and_reads_one_state() {
+    run(
+        "http_secrets::list_consumes_one_use_and",
+        async |scenario| {
+            let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
+            let root = cluster.root();
+            let mut rows = Rows::connect(&cluster, root.expose()).await?;
+            rows.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
+                .await?;
+            // More names than fit on one page.
+            let names = 1_203;
+            for index in 0..names {
+                let path = format!("kv/n{index:04}");
+                rows.check(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
+            }
+            let reader = r#"path "kv/*" { capabilities = ["list"] }
             path "sys/leases/count" { capabilities = ["read", "sudo"] }
             path "sys/leases/lookup/*" { capabilities = ["list", "sudo"] }"#;
-        let policy = json!({ "policy": reader }).to_string();
-        rows.ask(("PUT", "sys/policies/acl/lister", &policy, 204, ""))
-            .await?;
-        let wish = r#"{"policies":["lister"],"num_uses":3}"#;
-        let made = rows
-            .ask(("POST", "auth/token/create", wish, 200, ""))
-            .await?;
-        rows.with(&made.text("/auth/client_token")?);
-        for _ in 0..3 {
-            let listed = rows.ask(("LIST", "kv", "", 200, "")).await?.json();
-            let keys = listed["data"]["keys"]
-                .as_array()
-                .cloned()
-                .unwrap_or_default();
-            ensure(keys.len() == names, || format!("{} names", keys.len()))?;
-            let sorted = keys.is_sorted_by_key(|key| key.as_str().map(str::to_owned));
-            ensure(sorted, || "not sorted".to_owned())?;
-        }
-        rows.ask(("LIST", "kv", "", 403, "")).await?;
-        in_parts(rows.with(root.expose()), names).await?;
-        one_state(&cluster, &mut rows, root.expose()).await
-    });
+            let policy = json!({ "policy": reader }).to_string();
+            rows.check(("PUT", "sys/policies/acl/lister", &policy, 204, ""))
+                .await?;
+            let request_body = r#"{"policies":["lister"],"num_uses":3}"#;
+            let created = rows
+                .check(("POST", "auth/token/create", request_body, 200, ""))
+                .await?;
+            rows.with_token(&created.text("/auth/client_token")?);
+            for _ in 0..3 {
+                let listed = rows.check(("LIST", "kv", "", 200, "")).await?.json();
+                let keys = listed["data"]["keys"]
+                    .as_array()
+                    .cloned()
+                    .unwrap_or_default();
+                ensure(keys.len() == names, || format!("{} names", keys.len()))?;
+                let sorted = keys.is_sorted_by_key(|key| key.as_str().map(str::to_owned));
+                ensure(sorted, || "not sorted".to_owned())?;
+            }
+            rows.check(("LIST", "kv", "", 403, "")).await?;
+            check_pagination(rows.with_token(root.expose()), names).await?;
+            check_list_consistency(&cluster, &mut rows, root.expose()).await
+        },
+    );
 }
 
 /// Checks that paging with `after` returns every name once, in order.
-async fn in_parts(rows: &mut Rows, names: usize) -> Outcome<()> {
+async fn check_pagination(rows: &mut Rows, names: usize) -> Outcome<()> {
     let (mut seen, limit) = (Vec::new(), 500);
     loop {
         let after = seen.last().cloned().unwrap_or_default();
         let path = format!("kv?after={after}&limit={limit}");
-        let part = rows.ask(("LIST", &path, "", 200, "")).await?.json();
+        let part = rows.check(("LIST", &path, "", 200, "")).await?.json();
         let keys = part["data"]["keys"].as_array().cloned().unwrap_or_default();
         let keys = keys
             .iter()
@@ -427,36 +432,36 @@ async fn in_parts(rows: &mut Rows, names: usize) -> Outcome<()> {
             break;
         }
     }
-    let wanted = (0..names).map(|index| format!("n{index:04}"));
-    ensure(seen.into_iter().eq(wanted), || {
+    let expected = (0..names).map(|index| format!("n{index:04}"));
+    ensure(seen.into_iter().eq(expected), || {
         "not all names, in order".into()
     })
 }
 
 /// A writer repeatedly creates a key and deletes the previous one. Every list must contain one or
 /// two of them.
-async fn one_state(
+async fn check_list_consistency(
     cluster: &tenure_tests::server_cluster::ServerCluster,
     rows: &mut Rows,
     root: &str,
 ) -> Outcome<()> {
-    let mut writer = Http::to(cluster, 0, root).await?;
+    let mut writer = Http::connect(cluster, 0, root).await?;
     let moving = async {
         for round in 0..60 {
-            for (verb, index) in [("PUT", round + 1), ("DELETE", round)] {
+            for (method, index) in [("PUT", round + 1), ("DELETE", round)] {
                 let path = format!("kv/moving{index}");
-                let body = if verb == "PUT" { r#"{"k":"v"}"# } else { "" };
-                writer.ask(verb, &path, body).await?.must_be(204)?;
+                let body = if method == "PUT" { r#"{"k":"v"}"# } else { "" };
+                writer.request(method, &path, body).await?.must_be(204)?;
             }
         }
         Ok::<(), String>(())
     };
-    rows.with(root)
-        .ask(("PUT", "kv/moving0", r#"{"k":"v"}"#, 204, ""))
+    rows.with_token(root)
+        .check(("PUT", "kv/moving0", r#"{"k":"v"}"#, 204, ""))
         .await?;
     let listing = async {
         for _ in 0..20 {
-            let listed = rows.ask(("LIST", "kv", "", 200, "")).await?.json();
+            let listed = rows.check(("LIST", "kv", "", 200, "")).await?.json();
             let keys = listed["data"]["keys"]
                 .as_array()
                 .cloned()

@@ -9,7 +9,7 @@ use crate::text;
 /// OK` and a body.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
-    answer: impl FnOnce(&str, &str) -> Outcome<(&'static str, String)>,
+    handler: impl FnOnce(&str, &str) -> Outcome<(&'static str, String)>,
 ) -> Outcome<()> {
     let mut bytes = Vec::new();
     let (head, body) = loop {
@@ -29,7 +29,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
             return Err("truncated request".into());
         }
     };
-    let (status, body) = answer(&head, &body)?;
+    let (status, body) = handler(&head, &body)?;
     let length = body.len();
     let reply = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
     stream.write_all(reply.as_bytes()).await.map_err(text)

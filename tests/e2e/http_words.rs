@@ -9,48 +9,48 @@ use crate::http_rows::Rows;
 use crate::{ensure, run};
 
 /// Method, path, body, expected status and expected phrase.
-type Refusal<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
+type ErrorCase<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
 
-async fn refused(rows: &mut Rows, refusals: &[Refusal<'_>]) -> Outcome<()> {
-    for (verb, path, body, status, phrase) in refusals {
-        let answer = rows.ask((verb, path, body, *status, "")).await?;
-        let said = answer.json();
+async fn check_errors(rows: &mut Rows, cases: &[ErrorCase<'_>]) -> Outcome<()> {
+    for (method, path, body, status, phrase) in cases {
+        let response = rows.check((method, path, body, *status, "")).await?;
+        let json = response.json();
         let found = ["/errors/0", "/warnings/0"]
             .into_iter()
-            .filter_map(|at| said.pointer(at).and_then(|text| text.as_str()))
+            .filter_map(|at| json.pointer(at).and_then(|text| text.as_str()))
             .any(|text| text.starts_with(phrase));
         ensure(found, || {
-            format!("{verb} {path}: no {phrase:?} in {}", answer.body)
+            format!("{method} {path}: no {phrase:?} in {}", response.body)
         })?;
     }
     Ok(())
 }
 
 #[test]
-fn refusals_begin_with_the_words_that_clients_look_for() {
-    run("http_words::errors_start_with_vaults_phrases", async |scenario| {
+fn errors_start_with_vaults_phrases() {
+    run("http_words::errors_start_with_vaults", async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
-        let mut rows = Rows::of(&cluster, cluster.root().expose()).await?;
+        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
         for (path, kind) in [("sys/mounts/one", "kv"), ("sys/mounts/deep/two", "kv-v2")] {
             let body = json!({ "type": kind }).to_string();
-            rows.ask(("POST", path, &body, 204, "")).await?;
+            rows.check(("POST", path, &body, 204, "")).await?;
         }
         let config = r#"{"cas_required":true}"#;
-        rows.ask(("POST", "deep/two/config", config, 204, ""))
+        rows.check(("POST", "deep/two/config", config, 204, ""))
             .await?;
-        let wish = r#"{"renewable":false,"ttl":"1h","policies":["default"]}"#;
-        let made = rows
-            .ask(("POST", "auth/token/create", wish, 200, ""))
+        let request_body = r#"{"renewable":false,"ttl":"1h","policies":["default"]}"#;
+        let created = rows
+            .check(("POST", "auth/token/create", request_body, 200, ""))
             .await?;
-        let token = made.text("/auth/client_token")?;
-        let of_token = json!({ "token": token }).to_string();
-        let gone = "A".repeat(24);
-        let accessor = json!({ "accessor": gone }).to_string();
-        let lease = format!(r#"{{"lease_id":"auth/token/create/{gone}"}}"#);
+        let token = created.text("/auth/client_token")?;
+        let token_body = json!({ "token": token }).to_string();
+        let unknown_id = "A".repeat(24);
+        let accessor = json!({ "accessor": unknown_id }).to_string();
+        let lease = format!(r#"{{"lease_id":"auth/token/create/{unknown_id}"}}"#);
         let unknown = r#"{"token":"hvs.AAAAAAAAAAAAAAAAAAAAAAAA"}"#;
         let kv = r#"{"type":"kv"}"#;
         let wrong = "Invalid path for a versioned K/V secrets engine";
-        refused(
+        check_errors(
             &mut rows,
             &[
                 (
@@ -115,7 +115,7 @@ fn refusals_begin_with_the_words_that_clients_look_for() {
                 (
                     "PUT",
                     "auth/token/renew",
-                    &of_token,
+                    &token_body,
                     400,
                     "lease is not renewable",
                 ),
@@ -150,8 +150,8 @@ fn refusals_begin_with_the_words_that_clients_look_for() {
         .await?;
         // An unauthorized caller gets the generic denial followed by the missing permission,
         // whether or not the path exists.
-        rows.with(&token);
-        for (verb, path, body, right) in [
+        rows.with_token(&token);
+        for (method, path, body, permission) in [
             ("GET", "sys/mounts/nope", "", "read on sys/mounts/nope"),
             ("GET", "sys/mounts/one", "", "read on sys/mounts/one"),
             ("GET", "nope/a", "", "read on nope/a"),
@@ -162,9 +162,9 @@ fn refusals_begin_with_the_words_that_clients_look_for() {
                 "update on auth/token/lookup",
             ),
         ] {
-            let right = format!("permission denied: {right}");
-            let told = json!({ "errors": ["permission denied", right] }).to_string();
-            rows.ask((verb, path, body, 403, &told)).await?;
+            let permission = format!("permission denied: {permission}");
+            let expected = json!({ "errors": ["permission denied", permission] }).to_string();
+            rows.check((method, path, body, 403, &expected)).await?;
         }
         Ok(())
     });
@@ -173,35 +173,38 @@ fn refusals_begin_with_the_words_that_clients_look_for() {
 /// A path with a doubled slash is redirected for any method and caller. Nothing is served or
 /// counted under the original path.
 #[test]
-fn a_slash_too_many_is_sent_to_the_right_path() {
-    run("http_words::doubled_slash_is_redirected", async |scenario| {
-        let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
-        let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
-        http.ask("POST", "sys/mounts/one", r#"{"type":"kv"}"#)
-            .await?
-            .must_be(204)?;
-        for (verb, target, body, there) in [
-            ("POST", "/v1/one//a", r#"{"a":1}"#, "/v1/one/a"),
-            ("GET", "//v1//one/a", "", "/v1/one/a"),
-            (
-                "GET",
-                "/v1/one//?list=true&limit=5",
-                "",
-                "/v1/one/?list=true&limit=5",
-            ),
-            ("DELETE", "/v1/one//a", "", "/v1/one/a"),
-        ] {
-            let sent = http.send(verb, target, "", body).await?.must_be(307)?;
-            let location = format!("\r\nlocation: {there}\r\n");
-            ensure(sent.head.contains(&location), || {
-                format!("{target}: {sent:?}")
-            })?;
-        }
-        // The redirected POST wrote nothing.
-        http.ask("GET", "one/a", "").await?.must_be(404)?;
-        http.send("GET", "//example.org/v1/one/a", "", "")
-            .await?
-            .must_be(404)?;
-        Ok(())
-    });
+fn doubled_slash_is_redirected() {
+    run(
+        "http_words::doubled_slash_is_redirected",
+        async |scenario| {
+            let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
+            let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+            http.request("POST", "sys/mounts/one", r#"{"type":"kv"}"#)
+                .await?
+                .must_be(204)?;
+            for (method, target, body, redirect_path) in [
+                ("POST", "/v1/one//a", r#"{"a":1}"#, "/v1/one/a"),
+                ("GET", "//v1//one/a", "", "/v1/one/a"),
+                (
+                    "GET",
+                    "/v1/one//?list=true&limit=5",
+                    "",
+                    "/v1/one/?list=true&limit=5",
+                ),
+                ("DELETE", "/v1/one//a", "", "/v1/one/a"),
+            ] {
+                let sent = http.send(method, target, "", body).await?.must_be(307)?;
+                let location = format!("\r\nlocation: {redirect_path}\r\n");
+                ensure(sent.head.contains(&location), || {
+                    format!("{target}: {sent:?}")
+                })?;
+            }
+            // The redirected POST wrote nothing.
+            http.request("GET", "one/a", "").await?.must_be(404)?;
+            http.send("GET", "//example.org/v1/one/a", "", "")
+                .await?
+                .must_be(404)?;
+            Ok(())
+        },
+    );
 }

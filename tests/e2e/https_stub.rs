@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
-use tenure_tests::server_cluster::{Authority, Outcome};
+use tenure_tests::server_cluster::{Outcome, TestCa};
 use tokio::net::TcpListener;
 use tokio::sync::Barrier;
 use tokio_rustls::TlsAcceptor;
@@ -20,16 +20,16 @@ use crate::{http_stub, text};
 pub struct HttpsStub {
     /// The listen address.
     pub address: SocketAddr,
-    away: Arc<AtomicBool>,
-    step: Arc<Mutex<Arc<Barrier>>>,
+    unavailable: Arc<AtomicBool>,
+    barrier: Arc<Mutex<Arc<Barrier>>>,
 }
 
 impl HttpsStub {
     /// Listens on a loopback address, with a certificate from `authority`.
     pub async fn start(
-        authority: &Authority,
+        authority: &TestCa,
         dir: &Path,
-        answer: impl Fn(&str, &str) -> (&'static str, Value) + Send + Sync + 'static,
+        handler: impl Fn(&str, &str) -> (&'static str, Value) + Send + Sync + 'static,
     ) -> Outcome<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(text)?;
         let address = listener.local_addr().map_err(text)?;
@@ -44,45 +44,49 @@ impl HttpsStub {
             .with_no_client_auth()
             .with_single_cert(chain, key)
             .map_err(text)?;
-        let (tls, answer) = (TlsAcceptor::from(Arc::new(config)), Arc::new(answer));
-        let away = Arc::new(AtomicBool::default());
-        let hangs_up = Arc::clone(&away);
-        let step = Arc::new(Mutex::new(Arc::new(Barrier::new(1))));
-        let waits_for = Arc::clone(&step);
+        let (tls, handler) = (TlsAcceptor::from(Arc::new(config)), Arc::new(handler));
+        let unavailable = Arc::new(AtomicBool::default());
+        let hangs_up = Arc::clone(&unavailable);
+        let barrier = Arc::new(Mutex::new(Arc::new(Barrier::new(1))));
+        let shared_barrier = Arc::clone(&barrier);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 if hangs_up.load(Ordering::Relaxed) {
                     continue;
                 }
-                let (tls, answer) = (tls.clone(), Arc::clone(&answer));
-                let all = Arc::clone(&waits_for.lock().unwrap_or_else(PoisonError::into_inner));
+                let (tls, handler) = (tls.clone(), Arc::clone(&handler));
+                let all = Arc::clone(
+                    &shared_barrier
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner),
+                );
                 tokio::spawn(async move {
                     let mut stream = tls.accept(stream).await.map_err(text)?;
                     all.wait().await;
-                    let answer = |head: &str, body: &str| {
-                        let (status, body) = answer(head, body);
+                    let handler = |head: &str, body: &str| {
+                        let (status, body) = handler(head, body);
                         Ok((status, body.to_string()))
                     };
-                    http_stub::serve(&mut stream, answer).await
+                    http_stub::serve(&mut stream, handler).await
                 });
             }
         });
         Ok(Self {
             address,
-            away,
-            step,
+            unavailable,
+            barrier,
         })
     }
 
     /// While set, the server closes every connection immediately.
-    pub fn set_away(&self, away: bool) {
-        self.away.store(away, Ordering::Relaxed);
+    pub fn set_unavailable(&self, unavailable: bool) {
+        self.unavailable.store(unavailable, Ordering::Relaxed);
     }
 
     /// Holds each request until `requests` of them have arrived, then responds to all of them.
-    pub fn answer_together(&self, requests: usize) {
-        let mut step = self.step.lock().unwrap_or_else(PoisonError::into_inner);
-        *step = Arc::new(Barrier::new(requests));
+    pub fn respond_in_batches(&self, requests: usize) {
+        let mut barrier = self.barrier.lock().unwrap_or_else(PoisonError::into_inner);
+        *barrier = Arc::new(Barrier::new(requests));
     }
 }
 

@@ -9,13 +9,13 @@ use tenure_client::proto::{
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 use tonic::{Code, Status};
 
-use crate::{ensure, make, raw, run, seconds, start, text, wish};
+use crate::{create_token, ensure, raw, run, seconds, start, text, token_request};
 
 const TOKENS: &str = "/tenure.v1.TokenService/";
 
 /// Methods for which an empty message is valid. Some would change or stop the node if called. An
 /// unsealed node accepts any `Unseal` request and does nothing.
-const WITHOUT_INPUT: [&str; 43] = [
+const ACCEPT_EMPTY_MESSAGE: [&str; 43] = [
     "ListAuditDevices",
     "ReadAuditedHeaders",
     "ListLockedUsers",
@@ -69,24 +69,26 @@ fn bad_input_changes_nothing() {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
-        let (kept, accessor) = make(&cluster.client()?, wish("kept")).await?;
+        let (valid_token, accessor) =
+            create_token(&cluster.client()?, token_request("kept")).await?;
         let before = tokens(&cluster).await?;
-        let mut faults = Faults::default();
+        let mut failures = Failures::default();
         for index in [active, standby] {
-            malformed(&cluster, index, &mut faults).await?;
-            requests(&cluster, index, &mut faults).await?;
-            leases(&cluster, index, &mut faults).await?;
-            messages(&cluster, index, &kept, &accessor, &mut faults).await?;
-            strange_tokens(&cluster, index, &mut faults).await?;
+            malformed(&cluster, index, &mut failures).await?;
+            check_create_token_fields(&cluster, index, &mut failures).await?;
+            check_lease_fields(&cluster, index, &mut failures).await?;
+            check_invalid_identifiers(&cluster, index, &valid_token, &accessor, &mut failures)
+                .await?;
+            check_invalid_tokens(&cluster, index, &mut failures).await?;
         }
-        faults.none()?;
+        failures.ensure_empty()?;
         let after = tokens(&cluster).await?;
         ensure(before == after, || {
             format!("{} tokens became {}", before.len(), after.len())
         })?;
         for node in &mut cluster.nodes {
-            ensure(node.runs(), || format!("{} died", node.name))?;
-            node.accepts(&kept).await?;
+            ensure(node.is_running(), || format!("{} died", node.name))?;
+            node.ensure_accepts(&valid_token).await?;
             let log = std::fs::read_to_string(node.process()?.stderr()).map_err(text)?;
             ensure(!log.contains("panicked"), || {
                 format!("{} panicked", node.name)
@@ -110,14 +112,14 @@ async fn tokens(cluster: &ServerCluster) -> Outcome<Vec<String>> {
 
 /// Collects failed checks, so that the test reports all of them.
 #[derive(Default)]
-struct Faults(Vec<String>);
+struct Failures(Vec<String>);
 
-impl Faults {
-    fn note<T>(&mut self, outcome: Outcome<T>) {
+impl Failures {
+    fn record<T>(&mut self, outcome: Outcome<T>) {
         self.0.extend(outcome.err());
     }
 
-    fn none(self) -> Outcome<()> {
+    fn ensure_empty(self) -> Outcome<()> {
         ensure(self.0.is_empty(), || {
             format!("{} faults:\n{}", self.0.len(), self.0.join("\n"))
         })
@@ -125,12 +127,12 @@ impl Faults {
 }
 
 /// Checks that bad input was rejected with a client error code and Tenure's error details.
-fn refusal(what: &str, answer: Result<impl Sized, Status>) -> Outcome<Code> {
-    let status = answer
+fn check_rejected(label: &str, result: Result<impl Sized, Status>) -> Outcome<Code> {
+    let status = result
         .err()
-        .ok_or_else(|| format!("{what}: unexpectedly succeeded"))?;
-    let (reason, applied) = raw::details(&status).map_err(|why| format!("{what}: {why}"))?;
-    let fits = matches!(
+        .ok_or_else(|| format!("{label}: unexpectedly succeeded"))?;
+    let (reason, applied) = raw::details(&status).map_err(|error| format!("{label}: {error}"))?;
+    let is_expected = matches!(
         status.code(),
         Code::InvalidArgument
             | Code::NotFound
@@ -142,26 +144,26 @@ fn refusal(what: &str, answer: Result<impl Sized, Status>) -> Outcome<Code> {
             | Code::Unimplemented
             | Code::ResourceExhausted
     );
-    ensure(fits && applied == "no", || {
+    ensure(is_expected && applied == "no", || {
         format!(
-            "{what}: {:?} {reason} applied={applied}: {}",
+            "{label}: {:?} {reason} applied={applied}: {}",
             status.code(),
             status.message()
         )
     })?;
     ensure(!status.message().is_empty(), || {
-        format!("{what}: no message")
+        format!("{label}: no message")
     })?;
     Ok(status.code())
 }
 
 /// Sends undecodable messages, oversized messages and calls to unknown methods.
-async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
+async fn malformed(cluster: &ServerCluster, index: usize, failures: &mut Failures) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
     for path in raw::methods() {
         let name = path.rsplit('/').next().unwrap_or_default();
-        for (what, bytes) in [
+        for (label, bytes) in [
             (
                 "garbage",
                 b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff".to_vec(),
@@ -171,15 +173,18 @@ async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -
             ("a huge message", vec![0x0a; 5 << 20]),
         ] {
             // A message without that field skips it as unknown.
-            if what == "a text that isn't UTF-8" && !TEXT_FIRST.contains(&name) {
+            if label == "a text that isn't UTF-8" && !STRING_FIRST.contains(&name) {
                 continue;
             }
-            let answer = raw::call(&channel, &path, bytes, Some(root.expose())).await;
-            faults.note(refusal(&format!("{path}: {what}"), answer));
+            let result = raw::call(&channel, &path, bytes, Some(root.expose())).await;
+            failures.record(check_rejected(&format!("{path}: {label}"), result));
         }
-        if !WITHOUT_INPUT.contains(&name) && !name.starts_with("Revoke") && name != "CreateToken" {
-            let answer = raw::call(&channel, &path, Vec::new(), Some(root.expose())).await;
-            faults.note(refusal(&format!("{path}: an empty message"), answer));
+        if !ACCEPT_EMPTY_MESSAGE.contains(&name)
+            && !name.starts_with("Revoke")
+            && name != "CreateToken"
+        {
+            let result = raw::call(&channel, &path, Vec::new(), Some(root.expose())).await;
+            failures.record(check_rejected(&format!("{path}: an empty message"), result));
         }
     }
     for path in [
@@ -187,10 +192,10 @@ async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -
         "/nothing.Service/Nothing",
         "/x/y",
     ] {
-        let answer = raw::call(&channel, path, Vec::new(), Some(root.expose())).await;
+        let result = raw::call(&channel, path, Vec::new(), Some(root.expose())).await;
         // The gRPC layer returns this status, so it has no Tenure error details.
-        let code = answer.err().map(|status| status.code());
-        faults.note(ensure(code == Some(Code::Unimplemented), || {
+        let code = result.err().map(|status| status.code());
+        failures.record(ensure(code == Some(Code::Unimplemented), || {
             format!("{path}: {code:?}")
         }));
     }
@@ -198,7 +203,7 @@ async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -
 }
 
 /// Methods whose first field is a string.
-const TEXT_FIRST: [&str; 19] = [
+const STRING_FIRST: [&str; 19] = [
     "Watch",
     "WriteTokenRole",
     "ReadTokenRole",
@@ -221,9 +226,13 @@ const TEXT_FIRST: [&str; 19] = [
 ];
 
 /// Sends extreme values in every field of the lease calls.
-async fn leases(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
+async fn check_lease_fields(
+    cluster: &ServerCluster,
+    index: usize,
+    failures: &mut Failures,
+) -> Outcome<()> {
     let root = cluster.root_at(index)?;
-    let good = || GrantLeaseRequest {
+    let valid = || GrantLeaseRequest {
         path: "bad-input".to_owned(),
         ..GrantLeaseRequest::default()
     };
@@ -235,48 +244,66 @@ async fn leases(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> O
     for path in paths {
         let request = GrantLeaseRequest {
             path: path.to_owned(),
-            ..good()
+            ..valid()
         };
-        let what = format!("a lease under {:.20?}", path);
-        faults.note(lease_refusal(&what, root.grant_lease(request).await));
-        let what = format!("revoking the prefix {:.20?}", path);
-        faults.note(lease_refusal(&what, root.revoke_prefix(path).await));
+        let label = format!("a lease under {:.20?}", path);
+        failures.record(check_rejected_by_sdk(
+            &label,
+            root.grant_lease(request).await,
+        ));
+        let label = format!("revoking the prefix {:.20?}", path);
+        failures.record(check_rejected_by_sdk(
+            &label,
+            root.revoke_prefix(path).await,
+        ));
         let id = format!("{path}/{}", "a".repeat(24));
-        let what = format!("a lease id under {:.20?}", path);
-        faults.note(lease_refusal(&what, root.lookup_lease(&id).await));
+        let label = format!("a lease id under {:.20?}", path);
+        failures.record(check_rejected_by_sdk(&label, root.lookup_lease(&id).await));
         if !path.is_empty() {
-            let what = format!("listing {:.20?}", path);
-            faults.note(lease_refusal(&what, root.list_leases(path, 0, "").await));
-            faults.note(lease_refusal(&what, root.count_leases(path).await));
+            let label = format!("listing {:.20?}", path);
+            failures.record(check_rejected_by_sdk(
+                &label,
+                root.list_leases(path, 0, "").await,
+            ));
+            failures.record(check_rejected_by_sdk(&label, root.count_leases(path).await));
         }
     }
     for ttl in [seconds(-1), seconds(i64::MIN), seconds(i64::MAX)] {
-        let request = GrantLeaseRequest { ttl, ..good() };
-        let what = format!("a lease of {ttl:?}");
-        faults.note(lease_refusal(&what, root.grant_lease(request).await));
+        let request = GrantLeaseRequest { ttl, ..valid() };
+        let label = format!("a lease of {ttl:?}");
+        failures.record(check_rejected_by_sdk(
+            &label,
+            root.grant_lease(request).await,
+        ));
     }
     for payload in [(64 << 10) + 1, 3 << 20] {
         let request = GrantLeaseRequest {
             payload: vec![0; payload],
-            ..good()
+            ..valid()
         };
-        let what = format!("a payload of {payload}");
-        faults.note(lease_refusal(&what, root.grant_lease(request).await));
+        let label = format!("a payload of {payload}");
+        failures.record(check_rejected_by_sdk(
+            &label,
+            root.grant_lease(request).await,
+        ));
     }
     for page in ["zz", "00", "ff", &"0".repeat(32), &long] {
         let listed = root.list_leases("bad-input", 5, page).await;
-        faults.note(lease_refusal("a made-up page", listed));
+        failures.record(check_rejected_by_sdk("a made-up page", listed));
     }
     let short = "a/".to_owned() + &"a".repeat(23);
     let dotted = "a/".to_owned() + &"a.".repeat(12);
     let unknown = "a/".to_owned() + &"a".repeat(24);
     for id in ["", "a", &short, &dotted, &unknown, &long] {
-        let what = format!("the lease {id:.40?}");
-        faults.note(lease_refusal(&what, root.lookup_lease(id).await));
-        faults.note(lease_refusal(&what, root.renew_lease(id, None).await));
-        faults.note(lease_refusal(&what, root.revoke_lease(id).await));
+        let label = format!("the lease {id:.40?}");
+        failures.record(check_rejected_by_sdk(&label, root.lookup_lease(id).await));
+        failures.record(check_rejected_by_sdk(
+            &label,
+            root.renew_lease(id, None).await,
+        ));
+        failures.record(check_rejected_by_sdk(&label, root.revoke_lease(id).await));
     }
-    faults.note(match root.count_leases("").await {
+    failures.record(match root.count_leases("").await {
         Ok(0) => Ok(()),
         other => Err(format!("leases of bad input: {other:?}")),
     });
@@ -284,22 +311,29 @@ async fn leases(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> O
 }
 
 /// Like [`check_rejected`], for an SDK call.
-fn lease_refusal(what: &str, answer: Result<impl Sized, tenure_client::Error>) -> Outcome<()> {
-    let error = answer
+fn check_rejected_by_sdk(
+    label: &str,
+    result: Result<impl Sized, tenure_client::Error>,
+) -> Outcome<()> {
+    let error = result
         .err()
-        .ok_or_else(|| format!("{what}: unexpectedly succeeded"))?;
-    let fits = matches!(error.code(), Code::InvalidArgument | Code::NotFound);
-    ensure(fits && error.reason().is_some(), || {
-        format!("{what}: {error}")
+        .ok_or_else(|| format!("{label}: unexpectedly succeeded"))?;
+    let is_expected = matches!(error.code(), Code::InvalidArgument | Code::NotFound);
+    ensure(is_expected && error.reason().is_some(), || {
+        format!("{label}: {error}")
     })
 }
 
 /// Sends extreme values in every field of `CreateToken`.
-async fn requests(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
+async fn check_create_token_fields(
+    cluster: &ServerCluster,
+    index: usize,
+    failures: &mut Failures,
+) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
     let long = "x".repeat(100_000);
-    let good = || wish("bad-input");
+    let valid = || token_request("bad-input");
     let nanos = |nanos| Some(prost_types::Duration { seconds: 1, nanos });
     let meta = |key: &str, value: &str| [(key.to_owned(), value.to_owned())].into();
     let many = (0..100)
@@ -310,226 +344,226 @@ async fn requests(cluster: &ServerCluster, index: usize, faults: &mut Faults) ->
             "a negative ttl",
             CreateTokenRequest {
                 ttl: seconds(-1),
-                ..good()
+                ..valid()
             },
         ),
         (
             "the minimum ttl",
             CreateTokenRequest {
                 ttl: seconds(i64::MIN),
-                ..good()
+                ..valid()
             },
         ),
         (
             "the maximum ttl",
             CreateTokenRequest {
                 ttl: seconds(i64::MAX),
-                ..good()
+                ..valid()
             },
         ),
         (
             "negative nanos",
             CreateTokenRequest {
                 ttl: nanos(-1),
-                ..good()
+                ..valid()
             },
         ),
         (
             "too many nanos",
             CreateTokenRequest {
                 ttl: nanos(i32::MAX),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a negative max",
             CreateTokenRequest {
                 explicit_max_ttl: seconds(-5),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a negative period",
             CreateTokenRequest {
                 period: seconds(-5),
-                ..good()
+                ..valid()
             },
         ),
         (
             "zero uses",
             CreateTokenRequest {
                 num_uses: Some(0),
-                ..good()
+                ..valid()
             },
         ),
         (
             "too many uses",
             CreateTokenRequest {
                 num_uses: Some(u32::MAX),
-                ..good()
+                ..valid()
             },
         ),
         (
             "an unknown type",
             CreateTokenRequest {
                 r#type: 99,
-                ..good()
+                ..valid()
             },
         ),
         (
             "a negative type",
             CreateTokenRequest {
                 r#type: -1,
-                ..good()
+                ..valid()
             },
         ),
         (
             "an empty policy",
             CreateTokenRequest {
                 policies: vec![String::new()],
-                ..good()
+                ..valid()
             },
         ),
         (
             "a policy of spaces",
             CreateTokenRequest {
                 policies: vec!["  ".into()],
-                ..good()
+                ..valid()
             },
         ),
         (
             "a Unicode policy",
             CreateTokenRequest {
                 policies: vec!["ｒｏｏｔ".into()],
-                ..good()
+                ..valid()
             },
         ),
         (
             "a null in a policy",
             CreateTokenRequest {
                 policies: vec!["a\0b".into()],
-                ..good()
+                ..valid()
             },
         ),
         (
             "a huge policy",
             CreateTokenRequest {
                 policies: vec![long.clone()],
-                ..good()
+                ..valid()
             },
         ),
         (
             "many policies",
             CreateTokenRequest {
                 policies: numbered(10_000),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a huge name",
             CreateTokenRequest {
                 display_name: long.clone(),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a huge metadata value",
             CreateTokenRequest {
                 meta: meta("k", &long),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a huge key",
             CreateTokenRequest {
                 meta: meta(&long, "v"),
-                ..good()
+                ..valid()
             },
         ),
         (
             "an empty key",
             CreateTokenRequest {
                 meta: meta("", "v"),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a null in a key",
             CreateTokenRequest {
                 meta: meta("a\0", "v"),
-                ..good()
+                ..valid()
             },
         ),
         (
             "many metadata entries",
             CreateTokenRequest {
                 meta: many,
-                ..good()
+                ..valid()
             },
         ),
         (
             "an id with a dot",
             CreateTokenRequest {
                 id: Some("a.bcdef".into()),
-                ..good()
+                ..valid()
             },
         ),
         (
             "an id with a space",
             CreateTokenRequest {
                 id: Some("a bcdef".into()),
-                ..good()
+                ..valid()
             },
         ),
         (
             "an id like ours",
             CreateTokenRequest {
                 id: Some("hvs.abcdefgh".into()),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a null in an id",
             CreateTokenRequest {
                 id: Some("abc\0defg".into()),
-                ..good()
+                ..valid()
             },
         ),
         (
             "an empty id",
             CreateTokenRequest {
                 id: Some(String::new()),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a huge id",
             CreateTokenRequest {
                 id: Some(long.clone()),
-                ..good()
+                ..valid()
             },
         ),
         (
             "a huge request id",
             CreateTokenRequest {
                 request_id: long,
-                ..good()
+                ..valid()
             },
         ),
     ];
-    for (what, request) in bad {
+    for (label, request) in bad {
         let path = format!("{TOKENS}CreateToken");
-        let answer = raw::call(
+        let result = raw::call(
             &channel,
             &path,
             request.encode_to_vec(),
             Some(root.expose()),
         )
         .await;
-        let code = refusal(&format!("CreateToken: {what}"), answer);
-        faults.note(code.and_then(|code| {
+        let code = check_rejected(&format!("CreateToken: {label}"), result);
+        failures.record(code.and_then(|code| {
             ensure(code == Code::InvalidArgument, || {
-                format!("CreateToken: {what}: {code:?}")
+                format!("CreateToken: {label}: {code:?}")
             })
         }));
     }
@@ -543,19 +577,19 @@ fn numbered(count: usize) -> Vec<String> {
 }
 
 /// Sends invalid tokens, accessors, increments, page tokens, addresses and member names.
-async fn messages(
+async fn check_invalid_identifiers(
     cluster: &ServerCluster,
     index: usize,
-    kept: &Secret,
+    valid_token: &Secret,
     accessor: &str,
-    faults: &mut Faults,
+    failures: &mut Failures,
 ) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
     let call = async |path: String, bytes: Vec<u8>| {
         raw::call(&channel, &path, bytes, Some(root.expose())).await
     };
-    for (what, token) in texts() {
+    for (label, token) in invalid_strings() {
         // Each of these requests has a string as field 1.
         let bytes = LookupTokenRequest {
             token: token.clone(),
@@ -568,13 +602,16 @@ async fn messages(
             "RenewAccessor",
             "RevokeOrphan",
         ] {
-            let answer = call(format!("{TOKENS}{name}"), bytes.clone()).await;
-            faults.note(refusal(&format!("{name}: {what}"), answer));
+            let result = call(format!("{TOKENS}{name}"), bytes.clone()).await;
+            failures.record(check_rejected(&format!("{name}: {label}"), result));
         }
         // Revoking an unknown token succeeds, but a malformed one may be rejected.
         for name in ["RevokeToken", "RevokeAccessor"] {
             if let Err(status) = call(format!("{TOKENS}{name}"), bytes.clone()).await {
-                faults.note(refusal(&format!("{name}: {what}"), Err::<(), _>(status)));
+                failures.record(check_rejected(
+                    &format!("{name}: {label}"),
+                    Err::<(), _>(status),
+                ));
             }
         }
         let page = tenure_client::proto::ListAccessorsRequest {
@@ -583,54 +620,66 @@ async fn messages(
             ..Default::default()
         };
         if !token.is_empty() {
-            let answer = call(format!("{TOKENS}ListAccessors"), page.encode_to_vec()).await;
-            faults.note(refusal(&format!("ListAccessors: page {what}"), answer));
+            let result = call(format!("{TOKENS}ListAccessors"), page.encode_to_vec()).await;
+            failures.record(check_rejected(
+                &format!("ListAccessors: page {label}"),
+                result,
+            ));
         }
         let join = JoinRequest {
             peer_addresses: vec![token.clone()],
             join_token: token.clone(),
             ..JoinRequest::default()
         };
-        let answer = call(
+        let result = call(
             "/tenure.v1.ClusterService/Join".into(),
             join.encode_to_vec(),
         )
         .await;
-        faults.note(refusal(&format!("Join: {what}"), answer));
+        failures.record(check_rejected(&format!("Join: {label}"), result));
         let remove = tenure_client::proto::RemovePeerRequest {
             peer: Some(tenure_client::proto::remove_peer_request::Peer::Name(token)),
         };
-        let answer = call(
+        let result = call(
             "/tenure.v1.ClusterService/RemovePeer".into(),
             remove.encode_to_vec(),
         )
         .await;
-        faults.note(refusal(&format!("RemovePeer: {what}"), answer));
+        failures.record(check_rejected(&format!("RemovePeer: {label}"), result));
     }
-    for (what, increment) in [
+    for (label, increment) in [
         ("negative", -1),
         ("the least", i64::MIN),
         ("the greatest", i64::MAX),
     ] {
-        for (name, text) in [("RenewToken", kept.expose()), ("RenewAccessor", accessor)] {
+        for (name, text) in [
+            ("RenewToken", valid_token.expose()),
+            ("RenewAccessor", accessor),
+        ] {
             let message = RenewTokenRequest {
                 token: text.to_owned(),
                 increment: seconds(increment),
             };
-            let answer = call(format!("{TOKENS}{name}"), message.encode_to_vec()).await;
-            faults.note(refusal(&format!("{name}: {what} increment"), answer));
+            let result = call(format!("{TOKENS}{name}"), message.encode_to_vec()).await;
+            failures.record(check_rejected(
+                &format!("{name}: {label} increment"),
+                result,
+            ));
         }
         let ttl = tenure_client::proto::CreateJoinTokenRequest {
             ttl: seconds(increment),
         };
         let path = "/tenure.v1.ClusterService/CreateJoinToken".to_owned();
-        let answer = call(path, ttl.encode_to_vec()).await;
-        faults.note(refusal(&format!("CreateJoinToken: {what} ttl"), answer));
+        let result = call(path, ttl.encode_to_vec()).await;
+        failures.record(check_rejected(
+            &format!("CreateJoinToken: {label} ttl"),
+            result,
+        ));
     }
     Ok(())
 }
 
-fn texts() -> Vec<(&'static str, String)> {
+fn invalid_strings() -> Vec<(&'static str, String)> {
     vec![
         ("nothing", String::new()),
         ("a space", " ".into()),
@@ -647,7 +696,11 @@ fn texts() -> Vec<(&'static str, String)> {
 }
 
 /// Checks that all invalid tokens in the request metadata produce the same error.
-async fn strange_tokens(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
+async fn check_invalid_tokens(
+    cluster: &ServerCluster,
+    index: usize,
+    failures: &mut Failures,
+) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let mut first: Option<(Code, String, String)> = None;
     let long = "t".repeat(5_000);
@@ -668,24 +721,24 @@ async fn strange_tokens(cluster: &ServerCluster, index: usize, faults: &mut Faul
         Some("hvb.AAAA"),
     ] {
         for name in ["LookupSelf", "CreateToken", "RevokeSelf"] {
-            let answer = raw::call(&channel, &format!("{TOKENS}{name}"), Vec::new(), token).await;
-            let status = answer
+            let result = raw::call(&channel, &format!("{TOKENS}{name}"), Vec::new(), token).await;
+            let status = result
                 .err()
                 .ok_or_else(|| format!("{name} with a bad token"))?;
             let reason = match raw::details(&status) {
                 Ok((reason, _)) => reason,
-                Err(why) => {
-                    faults.note::<()>(Err(format!("{name} with a bad token: {why}")));
+                Err(error) => {
+                    failures.record::<()>(Err(format!("{name} with a bad token: {error}")));
                     continue;
                 }
             };
-            let told = (status.code(), reason, status.message().to_owned());
-            faults.note(ensure(told.0 == Code::Unauthenticated, || {
-                format!("{name}: {told:?}")
+            let observed = (status.code(), reason, status.message().to_owned());
+            failures.record(ensure(observed.0 == Code::Unauthenticated, || {
+                format!("{name}: {observed:?}")
             }));
-            let first = first.get_or_insert_with(|| told.clone());
-            faults.note(ensure(*first == told, || {
-                format!("errors are distinguishable: {first:?}, {told:?}")
+            let first = first.get_or_insert_with(|| observed.clone());
+            failures.record(ensure(*first == observed, || {
+                format!("errors are distinguishable: {first:?}, {observed:?}")
             }));
         }
     }

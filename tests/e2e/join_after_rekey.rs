@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
-use tenure_tests::server_cluster::{SOON, ServerOptions, until};
+use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use crate::backup::fill;
 use crate::{ensure, run, start, text};
@@ -28,7 +28,7 @@ fn the_current_shares_unseal_a_joining_node_at_the_first_attempt() {
         }
         let new = cluster.add_node().await?;
         let node = cluster.node(new)?;
-        until("the new node finds the cluster", SOON, async || {
+        wait_until("the new node finds the cluster", WAIT_TIMEOUT, async || {
             let status = node.status().await.map_err(text)?;
             ensure(status.threshold == 2, || format!("{status:?}"))
         })

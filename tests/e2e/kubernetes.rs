@@ -7,34 +7,34 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, may_make_networks};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, can_create_networks};
 
 use crate::http_client::Http;
 use crate::https_stub::{HttpsStub, header};
-use crate::partition::say_skipped;
+use crate::partition::report_skipped;
 use crate::paths::Shell;
-use crate::{ensure, recipes, run, start, text, three};
+use crate::{ensure, recipes, run, start, text, three_nodes};
 
 const LOGIN: &str = "auth/kubernetes/login";
 const CONFIG: &str = "auth/kubernetes/config";
 
 /// A fake Kubernetes API. It recognizes pod tokens by their signature, and requires the `reviewer`
 /// token for reviews.
-pub struct Api {
+pub struct FakeKubernetes {
     stub: HttpsStub,
     reviewer: Arc<Mutex<String>>,
 }
 
-impl Api {
+impl FakeKubernetes {
     pub async fn start(cluster: &ServerCluster, scenario: &Scenario) -> Outcome<Self> {
         let reviewer = Arc::new(Mutex::new("reviewer-1".to_owned()));
         let known = Arc::clone(&reviewer);
-        let answer = move |head: &str, body: &str| {
+        let handler = move |head: &str, body: &str| {
             let known = known.lock().unwrap_or_else(PoisonError::into_inner);
-            answer(head, body, &known)
+            api_response(head, body, &known)
         };
         let dir = scenario.dir().join("kubernetes");
-        let stub = HttpsStub::start(&cluster.authority, &dir, answer).await?;
+        let stub = HttpsStub::start(&cluster.authority, &dir, handler).await?;
         Ok(Self { stub, reviewer })
     }
 
@@ -49,7 +49,7 @@ impl Api {
 }
 
 /// Responds like the Kubernetes API.
-fn answer(head: &str, body: &str, reviewer: &str) -> (&'static str, Value) {
+fn api_response(head: &str, body: &str, reviewer: &str) -> (&'static str, Value) {
     let status = |code: u32, reason: &str| json!({ "kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code });
     if !head.starts_with("POST /apis/authentication.k8s.io/v1/tokenreviews ") {
         return ("404 Not Found", status(404, "NotFound"));
@@ -81,7 +81,7 @@ fn answer(head: &str, body: &str, reviewer: &str) -> (&'static str, Value) {
 }
 
 /// Returns a pod's service account token. The fake API accepts it unless its signature is changed.
-pub fn token_of(namespace: &str, name: &str) -> String {
+pub fn pod_token(namespace: &str, name: &str) -> String {
     let claims = json!({
         "aud": ["https://kubernetes.default.svc.cluster.local"],
         "iss": "https://kubernetes.default.svc.cluster.local",
@@ -110,8 +110,8 @@ const AS_POD: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/
 #[test]
 fn nodes_in_pods_need_no_credentials() {
     let name = "kubernetes::nodes_in_pods";
-    if !may_make_networks() {
-        return say_skipped(name, "private mount namespaces need root");
+    if !can_create_networks() {
+        return report_skipped(name, "private mount namespaces need root");
     }
     run(name, async |scenario| {
         let pod = scenario.dir().join("serviceaccount");
@@ -124,29 +124,31 @@ fn nodes_in_pods_need_no_credentials() {
             ..ServerOptions::new(3)?
         };
         let mut cluster = start(scenario, options).await?;
-        let api = Api::start(&cluster, scenario).await?;
+        let api = FakeKubernetes::start(&cluster, scenario).await?;
         fs::write(pod.join("ca.crt"), cluster.authority.pem()).map_err(text)?;
         fs::write(pod.join("token"), "reviewer-1").map_err(text)?;
 
         let (standby, root) = (cluster.standby().await?, cluster.root());
-        let mut admin = Http::to(&cluster, standby, root.expose()).await?;
+        let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         let role = r#"{"bound_service_account_names":"orders","bound_service_account_namespaces":"shop","policies":"service"}"#;
         for (path, body) in [
             ("sys/auth/kubernetes", r#"{"type":"kubernetes"}"#.to_owned()),
             (CONFIG, json!({ "kubernetes_host": api.url() }).to_string()),
             ("auth/kubernetes/role/shop", role.to_owned()),
         ] {
-            admin.ask("POST", path, &body).await?.must_be(204)?;
+            admin.request("POST", path, &body).await?.must_be(204)?;
         }
-        let mut http = Http::to(&cluster, standby, "").await?;
+        let mut http = Http::connect(&cluster, standby, "").await?;
         let mut log_in = async |jwt: &str| {
-            let proof = json!({ "role": "shop", "jwt": jwt }).to_string();
-            http.ask("POST", LOGIN, &proof).await
+            let credentials = json!({ "role": "shop", "jwt": jwt }).to_string();
+            http.request("POST", LOGIN, &credentials).await
         };
-        let orders = token_of("shop", "orders");
+        let orders = pod_token("shop", "orders");
         log_in(&orders).await?.must_be(200)?;
         let unknown = log_in(&format!("{orders}x")).await?.must_be(403)?;
-        let other = log_in(&token_of("default", "orders")).await?.must_be(403)?;
+        let other = log_in(&pod_token("default", "orders"))
+            .await?
+            .must_be(403)?;
         ensure(unknown.body == other.body, || {
             format!("{unknown:?} {other:?}")
         })?;
@@ -157,7 +159,7 @@ fn nodes_in_pods_need_no_credentials() {
         log_in(&orders).await?.must_be(503)?;
         fs::write(pod.join("token"), "reviewer-2\n").map_err(text)?;
         log_in(&orders).await?.must_be(200)?;
-        api.stub.set_away(true);
+        api.stub.set_unavailable(true);
         log_in(&orders).await?.must_be(503).map(drop)
     });
 }
@@ -165,38 +167,35 @@ fn nodes_in_pods_need_no_credentials() {
 const RECIPE: &str = include_str!("../../docs/kubernetes.md");
 
 #[test]
-fn the_recipe_for_kubernetes_works() {
-    run(
-        "kubernetes::kubernetes_guide_works",
-        async |scenario| {
-            let cluster = three(scenario).await?;
-            let api = Api::start(&cluster, scenario).await?;
-            // These nodes do not run in a pod, so configure what a pod would provide.
-            let (at, ca) = (json!(api.url()), json!(cluster.authority.pem()));
-            let config = r#""kubernetes_host": "https://kubernetes.default.svc""#;
-            let own = format!(
-                r#""kubernetes_host": {at}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
-            );
-            let (orders, other) = (token_of("shop", "orders"), token_of("default", "orders"));
-            let known = [
-                ("token of the pod", orders.as_str()),
-                ("token of another pod", &other),
-            ];
-            let page = tenure_tests::redirect(RECIPE, &[(config, &own)])?;
-            let known = recipes::follow_with(&cluster, &page, &known).await?;
-            let password = known.get("password").map(String::as_str);
-            ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;
+fn kubernetes_guide_works() {
+    run("kubernetes::kubernetes_guide_works", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
+        let api = FakeKubernetes::start(&cluster, scenario).await?;
+        // These nodes do not run in a pod, so configure what a pod would provide.
+        let (at, ca) = (json!(api.url()), json!(cluster.authority.pem()));
+        let config = r#""kubernetes_host": "https://kubernetes.default.svc""#;
+        let own = format!(
+            r#""kubernetes_host": {at}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
+        );
+        let (orders, other) = (pod_token("shop", "orders"), pod_token("default", "orders"));
+        let variables = [
+            ("token of the pod", orders.as_str()),
+            ("token of another pod", &other),
+        ];
+        let page = tenure_tests::redirect(RECIPE, &[(config, &own)])?;
+        let variables = recipes::follow_with(&cluster, &page, &variables).await?;
+        let password = variables.get("password").map(String::as_str);
+        ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;
 
-            // Check the guide's CLI command.
-            let mut pod = Shell::of(&cluster, 0, scenario.dir())?;
-            pod.token.clear();
-            let words = ["login", "-method=kubernetes", "role=shop"];
-            ensure(RECIPE.contains(&words.join(" ")), || {
-                "no such command".into()
-            })?;
-            let login = [&words[..], &["jwt=-", "-token-only"]].concat();
-            let token = pod.good_with(&login, &orders)?;
-            ensure(token.starts_with("hvs."), || token)
-        },
-    );
+        // Check the guide's CLI command.
+        let mut pod = Shell::new(&cluster, 0, scenario.dir())?;
+        pod.token.clear();
+        let args = ["login", "-method=kubernetes", "role=shop"];
+        ensure(RECIPE.contains(&args.join(" ")), || {
+            "no such command".into()
+        })?;
+        let login = [&args[..], &["jwt=-", "-token-only"]].concat();
+        let token = pod.run_ok_with_input(&login, &orders)?;
+        ensure(token.starts_with("hvs."), || token)
+    });
 }

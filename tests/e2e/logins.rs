@@ -4,49 +4,51 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, until};
+use tenure_tests::server_cluster::{Outcome, wait_until};
 
-use crate::http_client::{Answer, Http};
-use crate::{ensure, run, three};
+use crate::http_client::{Http, HttpResponse};
+use crate::{ensure, run, three_nodes};
 
 /// The timeout for a background commit.
-const SOON: Duration = Duration::from_secs(30);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 const LOGIN: &str = "auth/people/login/Ann";
 
-async fn log_in(http: &mut Http, path: &str, password: &str) -> Outcome<Answer> {
-    let proof = json!({ "password": password }).to_string();
-    http.with("").ask("POST", path, &proof).await
+async fn log_in(http: &mut Http, path: &str, password: &str) -> Outcome<HttpResponse> {
+    let credentials = json!({ "password": password }).to_string();
+    http.with_token("")
+        .request("POST", path, &credentials)
+        .await
 }
 
 /// See "userpass", "userpass renewal" and "lockout" in docs/semantics.md.
 #[test]
 fn users_log_in_through_any_node() {
     run("logins::users_log_in", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
-        let mut admin = Http::to(&cluster, standby, root.expose()).await?;
-        let mut must = async |verb: &str, path: &str, body: &str| {
-            let answer = admin.ask(verb, path, body).await?;
-            answer.must_be(204).map(drop)
+        let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
+        let mut admin_request = async |method: &str, path: &str, body: &str| {
+            let response = admin.request(method, path, body).await?;
+            response.must_be(204).map(drop)
         };
-        must("POST", "sys/auth/people", r#"{"type":"userpass"}"#).await?;
+        admin_request("POST", "sys/auth/people", r#"{"type":"userpass"}"#).await?;
         let ann = r#"{"password":"right","token_policies":"service","token_ttl":"1h"}"#;
-        must("POST", "auth/people/users/ann", ann).await?;
+        admin_request("POST", "auth/people/users/ann", ann).await?;
 
-        let mut http = Http::to(&cluster, standby, "").await?;
-        let answer = log_in(&mut http, LOGIN, "right").await?.must_be(200)?;
-        let auth = &answer.json()["auth"];
+        let mut http = Http::connect(&cluster, standby, "").await?;
+        let response = log_in(&mut http, LOGIN, "right").await?.must_be(200)?;
+        let auth = &response.json()["auth"];
         ensure(
             auth["token_policies"] == json!(["default", "service"])
                 && auth["metadata"] == json!({"username": "ann"})
                 && auth["lease_duration"] == 3600
                 && auth["orphan"] == true,
-            || answer.body.clone(),
+            || response.body.clone(),
         )?;
-        let token = answer.text("/auth/client_token")?;
+        let token = response.text("/auth/client_token")?;
         let renew = "auth/token/renew-self";
-        http.with(&token)
-            .ask("POST", renew, "{}")
+        http.with_token(&token)
+            .request("POST", renew, "{}")
             .await?
             .must_be(200)?;
 
@@ -54,8 +56,8 @@ fn users_log_in_through_any_node() {
         let wrong = log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;
         let nobody = log_in(&mut http, "auth/people/login/bob", "wrong").await?;
         // So does a correct password from a disallowed address.
-        let far = r#"{"password":"right","token_bound_cidrs":"192.0.2.0/24"}"#;
-        must("POST", "auth/people/users/far", far).await?;
+        let other_network = r#"{"password":"right","token_bound_cidrs":"192.0.2.0/24"}"#;
+        admin_request("POST", "auth/people/users/far", other_network).await?;
         let elsewhere = log_in(&mut http, "auth/people/login/far", "right").await?;
         for other in [nobody, elsewhere] {
             ensure(other.body == wrong.body && other.status == 400, || {
@@ -63,53 +65,56 @@ fn users_log_in_through_any_node() {
             })?;
         }
 
-        must(
+        admin_request(
             "POST",
             "auth/people/users/ann/policies",
             r#"{"policies":"x"}"#,
         )
         .await?;
-        http.with(&token)
-            .ask("POST", renew, "{}")
+        http.with_token(&token)
+            .request("POST", renew, "{}")
             .await?
             .must_be(400)?;
-        let own = "auth/token/lookup-self";
-        http.ask("GET", own, "").await?.must_be(200)?;
-        must("DELETE", "sys/auth/people", "").await?;
-        http.ask("GET", own, "").await?.must_be(403).map(drop)
+        let lookup_self = "auth/token/lookup-self";
+        http.request("GET", lookup_self, "").await?.must_be(200)?;
+        admin_request("DELETE", "sys/auth/people", "").await?;
+        http.request("GET", lookup_self, "")
+            .await?
+            .must_be(403)
+            .map(drop)
     });
 }
 
 /// See "lockout" in docs/semantics.md.
 #[test]
-fn a_locked_name_stays_locked_when_the_active_node_changes() {
+fn lockout_survives_failover() {
     run("logins::lockout_survives_failover", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
-        let mut admin = Http::to(&cluster, active, root.expose()).await?;
+        let mut admin = Http::connect(&cluster, active, root.expose()).await?;
         let enable = r#"{"type":"userpass"}"#;
-        let enabled = admin.ask("POST", "sys/auth/people", enable).await?;
+        let enabled = admin.request("POST", "sys/auth/people", enable).await?;
         enabled.must_be(204)?;
         let (user, ann) = ("auth/people/users/ann", r#"{"password":"right"}"#);
-        admin.ask("POST", user, ann).await?.must_be(204)?;
+        admin.request("POST", user, ann).await?.must_be(204)?;
         // The active node counts failures through all nodes.
         for index in [0, 1, 2, 0, 1] {
-            let mut http = Http::to(&cluster, index, "").await?;
+            let mut http = Http::connect(&cluster, index, "").await?;
             log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;
         }
-        let mut http = Http::to(&cluster, active, "").await?;
+        let mut http = Http::connect(&cluster, active, "").await?;
         log_in(&mut http, LOGIN, "right").await?.must_be(403)?;
-        until("the lock is committed", SOON, async || {
+        wait_until("the lock is committed", COMMIT_TIMEOUT, async || {
             let log = cluster.node(active)?.log_tail();
             ensure(log.contains("a user is locked"), || log.clone())
         })
         .await?;
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active().await?;
-        let mut http = Http::to(&cluster, next, "").await?;
+        let mut http = Http::connect(&cluster, next, "").await?;
         log_in(&mut http, LOGIN, "right").await?.must_be(403)?;
-        let mut admin = Http::to(&cluster, next, root.expose()).await?;
-        admin.ask("POST", user, ann).await?.must_be(204)?;
+        let mut admin = Http::connect(&cluster, next, root.expose()).await?;
+        admin.request("POST", user, ann).await?.must_be(204)?;
         log_in(&mut http, LOGIN, "right")
             .await?
             .must_be(200)
@@ -121,18 +126,18 @@ fn a_locked_name_stays_locked_when_the_active_node_changes() {
 #[test]
 fn locked_users_are_listed_and_unlocked_through_any_node() {
     run("logins::locked_users", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
-        let mut admin = Http::to(&cluster, standby, root.expose()).await?;
+        let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         let enable = r#"{"type":"userpass"}"#;
-        let enabled = admin.ask("POST", "sys/auth/people", enable).await?;
+        let enabled = admin.request("POST", "sys/auth/people", enable).await?;
         enabled.must_be(204)?;
-        let user = admin.ask("POST", "auth/people/users/ann", r#"{"password":"right"}"#);
+        let user = admin.request("POST", "auth/people/users/ann", r#"{"password":"right"}"#);
         user.await?.must_be(204)?;
         let tune = "sys/auth/people/tune";
         let two = r#"{"user_lockout_config":{"lockout_threshold":"2","lockout_duration":"1h"}}"#;
-        admin.ask("POST", tune, two).await?.must_be(204)?;
-        let tuned = admin.ask("GET", tune, "").await?.must_be(200)?.json();
+        admin.request("POST", tune, two).await?.must_be(204)?;
+        let tuned = admin.request("GET", tune, "").await?.must_be(200)?.json();
         let lockout = json!({
             "user_lockout_threshold": 2,
             "user_lockout_duration": 3600,
@@ -142,13 +147,13 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
         for (name, value) in lockout.as_object().into_iter().flatten() {
             ensure(tuned["data"][name] == *value, || tuned.to_string())?;
         }
-        let method = admin.ask("GET", "sys/auth/people", "").await?;
+        let method = admin.request("GET", "sys/auth/people", "").await?;
         let method = method.must_be(200)?.json()["data"].clone();
         ensure(method["config"]["user_lockout_config"] == lockout, || {
             method.to_string()
         })?;
 
-        let mut http = Http::to(&cluster, standby, "").await?;
+        let mut http = Http::connect(&cluster, standby, "").await?;
         for _ in 0..2 {
             log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;
         }
@@ -167,21 +172,21 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
         let ann = list(1, json!([ann]));
         // The lock is committed in the background, so poll for it.
         for index in 0..3 {
-            let mut admin = Http::to(&cluster, index, root.expose()).await?;
-            until("the lock is listed", SOON, async || {
-                let listed = admin.ask("GET", "sys/locked-users", "").await?;
+            let mut admin = Http::connect(&cluster, index, root.expose()).await?;
+            wait_until("the lock is listed", COMMIT_TIMEOUT, async || {
+                let listed = admin.request("GET", "sys/locked-users", "").await?;
                 let listed = listed.must_be(200)?.json();
                 ensure(listed["data"] == ann, || listed.to_string())
             })
             .await?;
         }
         let none = "sys/locked-users?mount_accessor=none";
-        let none = admin.ask("GET", none, "").await?.must_be(200)?.json();
+        let none = admin.request("GET", none, "").await?.must_be(200)?.json();
         ensure(none["data"]["total"] == 0, || none.to_string())?;
 
         let unlock = format!("sys/locked-users/{accessor}/unlock/Ann");
-        admin.ask("POST", &unlock, "").await?.must_be(204)?;
-        let listed = admin.ask("GET", "sys/locked-users", "").await?.json();
+        admin.request("POST", &unlock, "").await?.must_be(204)?;
+        let listed = admin.request("GET", "sys/locked-users", "").await?.json();
         ensure(listed["data"] == list(0, json!([])), || listed.to_string())?;
         log_in(&mut http, LOGIN, "right")
             .await?

@@ -9,14 +9,14 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffi
 use crate::{ensure, others, run, start, text};
 
 /// How long the follower stays down. The leader retries it about twenty times per second.
-const DEAD: Duration = Duration::from_secs(20);
+const DOWNTIME: Duration = Duration::from_secs(20);
 /// The most lines allowed in that time, enough for each distinct Raft message about a peer.
 const LINES_MAX: usize = 60;
 
 /// A dead follower causes only a few log lines on the leader, with no repeats. Without
 /// deduplication there would be about 650.
 #[test]
-fn a_dead_follower_is_told_once() {
+fn dead_follower_is_logged_once() {
     run("logs::dead_follower_is_logged_once", async |scenario| {
         let options = ServerOptions {
             log_level: "info".to_owned(),
@@ -28,7 +28,7 @@ fn a_dead_follower_is_told_once() {
         let traffic = Traffic::start(&cluster, &[active, alive], 2)?;
         let seen = log(&mut cluster, active)?.1.len();
         cluster.node_mut(dead)?.kill();
-        tokio::time::sleep(DEAD).await;
+        tokio::time::sleep(DOWNTIME).await;
         let (path, text) = log(&mut cluster, active)?;
         traffic
             .finish()
@@ -36,7 +36,7 @@ fn a_dead_follower_is_told_once() {
             .verify(&cluster, &[active, alive])
             .await?;
         let lines: Vec<&str> = text[seen..].lines().collect();
-        scenario.say(format!("{} lines in {DEAD:?}", lines.len()));
+        scenario.log(format!("{} lines in {DOWNTIME:?}", lines.len()));
         ensure(lines.len() <= LINES_MAX, || {
             format!("{} lines: see {}", lines.len(), path.display())
         })?;

@@ -44,13 +44,13 @@ mod logins;
 mod logs;
 mod main_path;
 mod membership;
+mod openbao_policies;
 mod operator_errors;
 mod partition;
 mod paths;
 mod payloads;
 mod pgp;
 mod policies;
-mod policies_of_others;
 mod program;
 mod quorum;
 mod quotas;
@@ -96,7 +96,7 @@ use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 /// A test that takes longer than this is considered hung.
-const BOUND: Duration = Duration::from_secs(300);
+const TEST_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The indexes of a three-node cluster.
 const ALL: [usize; 3] = [0, 1, 2];
@@ -113,47 +113,50 @@ fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
         .worker_threads(2)
         .enable_all()
         .build();
-    let ended = runtime
+    let result = runtime
         .unwrap()
-        .block_on(async { tokio::time::timeout(BOUND, body(&scenario)).await });
-    match ended {
+        .block_on(async { tokio::time::timeout(TEST_TIMEOUT, body(&scenario)).await });
+    match result {
         Ok(Ok(())) => {}
         Ok(Err(reason)) => scenario.fail(reason),
-        Err(_) => scenario.fail(format!("timed out after {BOUND:?}")),
+        Err(_) => scenario.fail(format!("timed out after {TEST_TIMEOUT:?}")),
     }
 }
 
 /// Starts an initialized and unsealed three-node cluster.
-async fn three(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn three_nodes(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(3)?).await
 }
 
 /// A cluster of one node, for tests whose subject is not replication.
-async fn one(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn single_node(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(1)?).await
 }
 
 async fn start(scenario: &Scenario, options: ServerOptions) -> Outcome<ServerCluster> {
     let cluster = ServerCluster::start(scenario.dir(), &scenario.logs(), options).await?;
     write_service_policy(&cluster).await?;
-    scenario.say("the cluster is ready");
+    scenario.log("the cluster is ready");
     Ok(cluster)
 }
 
 async fn write_service_policy(cluster: &ServerCluster) -> Outcome<()> {
-    let written = cluster.client()?.write_policy("service", SERVICE).await;
+    let written = cluster
+        .client()?
+        .write_policy("service", SERVICE_POLICY)
+        .await;
     written.map(drop).map_err(text)
 }
 
 /// The policy of most test tokens, in addition to `default`. It allows creating child tokens and
 /// managing the token's own leases.
-const SERVICE: &str = r#"
+const SERVICE_POLICY: &str = r#"
 path "auth/token/create" { capabilities = ["update"] }
 path "sys/leases/*" { capabilities = ["update", "list", "read"] }
 "#;
 
 /// Returns a request for a one-hour token with the `service` policy.
-fn wish(name: &str) -> CreateTokenRequest {
+fn token_request(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
         policies: vec!["service".to_owned()],
         display_name: name.to_owned(),
@@ -167,7 +170,7 @@ fn seconds(seconds: i64) -> Option<prost_types::Duration> {
 }
 
 /// Creates a token and returns it with its accessor.
-async fn make(
+async fn create_token(
     client: &tenure_client::Client,
     request: CreateTokenRequest,
 ) -> Outcome<(Secret, String)> {
@@ -179,8 +182,8 @@ async fn make(
 }
 
 /// Fails with `message` unless `condition` is true.
-fn ensure(holds: bool, text: impl FnOnce() -> String) -> Outcome<()> {
-    if holds { Ok(()) } else { Err(text()) }
+fn ensure(condition: bool, message: impl FnOnce() -> String) -> Outcome<()> {
+    if condition { Ok(()) } else { Err(message()) }
 }
 
 /// Runs a command with `input` on standard input, and returns its output.

@@ -6,32 +6,34 @@ use std::time::Duration;
 use tenure_client::Secret;
 use tenure_client::proto::{CreateTokenRequest, TokenInfo};
 use tenure_tests::scale;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, refused_token};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, is_invalid_token};
 
-use crate::{ensure, make, run, seconds, text, three, wish};
+use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
 
 /// Creates, looks up, renews and revokes tokens, by ID and by accessor, through each node in turn.
 #[test]
 fn tokens_through_every_node() {
     run("main_path::tokens_through_every_node", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         for through in 0..3 {
             let next = (through + 1) % 3;
-            life(&cluster, through, next).await.map_err(|why| {
-                format!("through node {through}, then {next} (active {active}): {why}")
-            })?;
+            check_lifecycle(&cluster, through, next)
+                .await
+                .map_err(|reason| {
+                    format!("through node {through}, then {next} (active {active}): {reason}")
+                })?;
         }
         list(&cluster).await?;
         Ok(())
     });
 }
 
-async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<()> {
+async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<()> {
     let root = cluster.root_at(through)?;
     let request = CreateTokenRequest {
         meta: [("team".to_owned(), "build".to_owned())].into(),
-        ..wish("life")
+        ..token_request("life")
     };
     let auth = root.create_token(request).await.map_err(text)?;
     ensure(
@@ -41,29 +43,32 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
     let token = Secret::new(auth.client_token.clone());
     let accessor = auth.accessor;
 
-    let info = agree(cluster, &token, &accessor).await?;
+    let info = lookup_on_all_nodes(cluster, &token, &accessor).await?;
     ensure(
         info.display_name == "token-life" && info.path == "auth/token/create",
-        || text_of(&info),
+        || redacted(&info),
     )?;
     ensure(
         info.meta.get("team").is_some_and(|team| team == "build"),
-        || text_of(&info),
+        || redacted(&info),
     )?;
-    ensure(left(&info) > 3500 && left(&info) <= 3600, || text_of(&info))?;
+    ensure(
+        ttl_seconds(&info) > 3500 && ttl_seconds(&info) <= 3600,
+        || redacted(&info),
+    )?;
 
     // The token creates a child through another node.
-    let own = cluster.node(next)?.client_of(&token);
-    let (child, _) = make(&own, wish("child")).await?;
-    let (orphan, _) = make(
+    let own = cluster.node(next)?.client_with_token(&token);
+    let (child, _) = create_token(&own, token_request("child")).await?;
+    let (orphan, _) = create_token(
         &root,
         CreateTokenRequest {
             no_parent: true,
-            ..wish("orphan")
+            ..token_request("orphan")
         },
     )
     .await?;
-    let (lone, lone_accessor) = make(&own, wish("lone")).await?;
+    let (lone, lone_accessor) = create_token(&own, token_request("lone")).await?;
 
     // Use each kind of renewal. All nodes must report the new TTL immediately.
     let elsewhere = cluster.root_at(next)?;
@@ -78,7 +83,7 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
         || "7200".into(),
     )?;
     ensure(
-        left(&agree(cluster, &token, &accessor).await?) > 7100,
+        ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) > 7100,
         || "renew-self".into(),
     )?;
     elsewhere
@@ -86,7 +91,7 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
         .await
         .map_err(text)?;
     ensure(
-        left(&agree(cluster, &token, &accessor).await?) > 9_900,
+        ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) > 9_900,
         || "renew".into(),
     )?;
     let by_accessor = root
@@ -96,24 +101,28 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
         "renewal by accessor returned the token".into()
     })?;
     ensure(
-        left(&agree(cluster, &token, &accessor).await?) <= 500,
+        ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) <= 500,
         || "renew-accessor".into(),
     )?;
 
     // `revoke-orphan` keeps the children, and `revoke` revokes them.
-    let (parent, _) = make(&own, wish("parent")).await?;
-    let (kept, _) = make(&cluster.node(through)?.client_of(&parent), wish("kept")).await?;
+    let (parent, _) = create_token(&own, token_request("parent")).await?;
+    let (orphaned_child, _) = create_token(
+        &cluster.node(through)?.client_with_token(&parent),
+        token_request("kept"),
+    )
+    .await?;
     elsewhere.revoke_orphan(&parent).await.map_err(text)?;
-    refused_by_all(cluster, &parent).await?;
-    accepted_by_all(cluster, &kept).await?;
+    rejected_by_all(cluster, &parent).await?;
+    accepted_by_all(cluster, &orphaned_child).await?;
     root.revoke_accessor(&lone_accessor).await.map_err(text)?;
-    refused_by_all(cluster, &lone).await?;
+    rejected_by_all(cluster, &lone).await?;
     accepted_by_all(cluster, &child).await?;
     elsewhere.revoke_token(&token).await.map_err(text)?;
-    for gone in [&token, &child] {
-        refused_by_all(cluster, gone).await?;
+    for revoked in [&token, &child] {
+        rejected_by_all(cluster, revoked).await?;
     }
-    for live in [&orphan, &kept] {
+    for live in [&orphan, &orphaned_child] {
         accepted_by_all(cluster, live).await?;
     }
     // Revoking an unknown token succeeds. By accessor, it also returns a warning.
@@ -124,15 +133,19 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
     })?;
     cluster
         .node(through)?
-        .client_of(&orphan)
+        .client_with_token(&orphan)
         .revoke_self()
         .await
         .map_err(text)?;
-    refused_by_all(cluster, &orphan).await
+    rejected_by_all(cluster, &orphan).await
 }
 
 /// Checks that all nodes return the same information by token and by accessor, and returns it.
-async fn agree(cluster: &ServerCluster, token: &Secret, accessor: &str) -> Outcome<TokenInfo> {
+async fn lookup_on_all_nodes(
+    cluster: &ServerCluster,
+    token: &Secret,
+    accessor: &str,
+) -> Outcome<TokenInfo> {
     let mut all = Vec::new();
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
@@ -146,14 +159,14 @@ async fn agree(cluster: &ServerCluster, token: &Secret, accessor: &str) -> Outco
         all.push(
             cluster
                 .node(index)?
-                .client_of(token)
+                .client_with_token(token)
                 .lookup_self()
                 .await
                 .map_err(text)?,
         );
     }
     // The remaining TTL may decrease between two responses.
-    let ttls: Vec<i64> = all.iter().map(left).collect();
+    let ttls: Vec<i64> = all.iter().map(ttl_seconds).collect();
     let spread = ttls.iter().max().unwrap() - ttls.iter().min().unwrap();
     ensure(spread <= 2, || format!("ttl differs: {ttls:?}"))?;
     for info in &mut all {
@@ -173,11 +186,11 @@ async fn agree(cluster: &ServerCluster, token: &Secret, accessor: &str) -> Outco
     })
 }
 
-fn left(info: &TokenInfo) -> i64 {
+fn ttl_seconds(info: &TokenInfo) -> i64 {
     info.ttl.map_or(i64::MAX, |ttl| ttl.seconds)
 }
 
-fn text_of(info: &TokenInfo) -> String {
+fn redacted(info: &TokenInfo) -> String {
     let info = TokenInfo {
         id: "…".into(),
         ..info.clone()
@@ -185,12 +198,12 @@ fn text_of(info: &TokenInfo) -> String {
     format!("{info:?}")
 }
 
-async fn refused_by_all(cluster: &ServerCluster, token: &Secret) -> Outcome<()> {
+async fn rejected_by_all(cluster: &ServerCluster, token: &Secret) -> Outcome<()> {
     for (index, node) in cluster.nodes.iter().enumerate() {
-        node.refuses(token).await?;
+        node.ensure_rejects(token).await?;
         match cluster.root_at(index)?.lookup_token(token).await {
             Ok(_) => return Err(format!("{} returned a revoked token", node.name)),
-            Err(error) => ensure(refused_token(&error), || error.to_string())?,
+            Err(error) => ensure(is_invalid_token(&error), || error.to_string())?,
         }
     }
     Ok(())
@@ -198,7 +211,7 @@ async fn refused_by_all(cluster: &ServerCluster, token: &Secret) -> Outcome<()> 
 
 async fn accepted_by_all(cluster: &ServerCluster, token: &Secret) -> Outcome<()> {
     for node in &cluster.nodes {
-        node.accepts(token).await?;
+        node.ensure_accepts(token).await?;
     }
     Ok(())
 }
@@ -208,21 +221,21 @@ async fn list(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.client()?;
     let mut live = Vec::new();
     for number in 0..25 {
-        live.push(make(&root, wish(&format!("listed-{number}"))).await?);
+        live.push(create_token(&root, token_request(&format!("listed-{number}"))).await?);
     }
-    let (gone, dead) = live.pop().unwrap();
-    root.revoke_token(&gone).await.map_err(text)?;
+    let (revoked, dead) = live.pop().unwrap();
+    root.revoke_token(&revoked).await.map_err(text)?;
     for index in 0..cluster.nodes.len() {
         let client = cluster.root_at(index)?;
         let mut seen: Vec<String> = Vec::new();
         let mut page = String::new();
         loop {
-            let answer = client.list_accessors(7, &page).await.map_err(text)?;
-            ensure(answer.tokens.len() <= 7, || {
+            let response = client.list_accessors(7, &page).await.map_err(text)?;
+            ensure(response.tokens.len() <= 7, || {
                 "a page is longer than asked for".into()
             })?;
-            seen.extend(answer.tokens.into_iter().map(|row| row.accessor));
-            page = answer.next_page_token;
+            seen.extend(response.tokens.into_iter().map(|row| row.accessor));
+            page = response.next_page_token;
             if page.is_empty() {
                 break;
             }
@@ -250,81 +263,89 @@ async fn list(cluster: &ServerCluster) -> Outcome<()> {
 ///
 /// Fails if `Node::read` returns local state without ReadIndex.
 #[test]
-fn standbys_never_answer_from_an_old_state() {
-    run(
-        "main_path::standbys_never_serve_stale_reads",
-        async |scenario| {
-            let cluster = three(scenario).await?;
-            let (token, accessor) = make(&cluster.client()?, wish("stale")).await?;
-            let mut looks = 0;
-            for round in 0..150 * scale() {
-                let wished = 3600 + 60 * (round as i64 % 50 + 1);
-                let writer = cluster.root_at(round % 3)?;
-                let longer = Duration::from_secs(wished.unsigned_abs());
-                writer
-                    .renew_token(&token, Some(longer))
-                    .await
-                    .map_err(text)?;
-                for step in 1..3 {
-                    let reader = cluster.root_at((round + step) % 3)?;
-                    let info = reader.lookup_accessor(&accessor).await.map_err(text)?;
-                    let now = left(&info);
-                    let fresh = (wished - 20..=wished).contains(&now);
-                    ensure(fresh, || {
-                        format!("round {round}: requested {wished} s, got {now} s")
-                    })?;
-                    looks += 1;
-                }
+fn standbys_never_serve_stale_reads() {
+    run("main_path::standbys_never_serve_stale", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
+        let (token, accessor) = create_token(&cluster.client()?, token_request("stale")).await?;
+        let mut reads = 0;
+        for round in 0..150 * scale() {
+            let requested = 3600 + 60 * (round as i64 % 50 + 1);
+            let writer = cluster.root_at(round % 3)?;
+            let longer = Duration::from_secs(requested.unsigned_abs());
+            writer
+                .renew_token(&token, Some(longer))
+                .await
+                .map_err(text)?;
+            for step in 1..3 {
+                let reader = cluster.root_at((round + step) % 3)?;
+                let info = reader.lookup_accessor(&accessor).await.map_err(text)?;
+                let now = ttl_seconds(&info);
+                let fresh = (requested - 20..=requested).contains(&now);
+                ensure(fresh, || {
+                    format!("round {round}: requested {requested} s, got {now} s")
+                })?;
+                reads += 1;
             }
-            for round in 0..100 * scale() {
-                let (token, _) = make(&cluster.root_at(round % 3)?, wish("short")).await?;
-                cluster.node((round + 1) % 3)?.accepts(&token).await?;
-                cluster
-                    .root_at((round + 1) % 3)?
-                    .revoke_token(&token)
+        }
+        for round in 0..100 * scale() {
+            let (token, _) =
+                create_token(&cluster.root_at(round % 3)?, token_request("short")).await?;
+            cluster
+                .node((round + 1) % 3)?
+                .ensure_accepts(&token)
+                .await?;
+            cluster
+                .root_at((round + 1) % 3)?
+                .revoke_token(&token)
+                .await
+                .map_err(text)?;
+            for step in 0..3 {
+                let node = cluster.node((round + 2 + step) % 3)?;
+                node.ensure_rejects(&token)
                     .await
-                    .map_err(text)?;
-                for step in 0..3 {
-                    let node = cluster.node((round + 2 + step) % 3)?;
-                    node.refuses(&token)
-                        .await
-                        .map_err(|why| format!("round {round}: {why}"))?;
-                    looks += 1;
-                }
+                    .map_err(|reason| format!("round {round}: {reason}"))?;
+                reads += 1;
             }
-            scenario.say(format!("{looks} reads, none stale"));
-            Ok(())
-        },
-    );
+        }
+        scenario.log(format!("{reads} reads, none stale"));
+        Ok(())
+    });
 }
 
 /// Repeating a request ID returns the same token through any node. A different request with that ID
 /// is rejected.
 #[test]
-fn a_request_id_acts_once() {
-    run("main_path::request_id_makes_a_call_idempotent", async |scenario| {
-        let cluster = three(scenario).await?;
-        let request = CreateTokenRequest {
-            request_id: "0b5c-once".into(),
-            ..wish("once")
-        };
-        let mut given = Vec::new();
-        for round in 0..6 {
-            given.push(make(&cluster.root_at(round % 3)?, request.clone()).await?.1);
-        }
-        given.dedup();
-        ensure(given.len() == 1, || {
-            format!("{} tokens from one request id", given.len())
-        })?;
-        let other = CreateTokenRequest {
-            display_name: "else".into(),
-            ..request
-        };
-        match cluster.root_at(1)?.create_token(other).await {
-            Ok(_) => Err("a different request with the same ID succeeded".into()),
-            Err(error) => ensure(error.code() == tonic::Code::AlreadyExists, || {
-                error.to_string()
-            }),
-        }
-    });
+fn request_id_makes_a_call_idempotent() {
+    run(
+        "main_path::request_id_makes_a_call_idempotent",
+        async |scenario| {
+            let cluster = three_nodes(scenario).await?;
+            let request = CreateTokenRequest {
+                request_id: "0b5c-once".into(),
+                ..token_request("once")
+            };
+            let mut accessors = Vec::new();
+            for round in 0..6 {
+                accessors.push(
+                    create_token(&cluster.root_at(round % 3)?, request.clone())
+                        .await?
+                        .1,
+                );
+            }
+            accessors.dedup();
+            ensure(accessors.len() == 1, || {
+                format!("{} tokens from one request id", accessors.len())
+            })?;
+            let other = CreateTokenRequest {
+                display_name: "else".into(),
+                ..request
+            };
+            match cluster.root_at(1)?.create_token(other).await {
+                Ok(_) => Err("a different request with the same ID succeeded".into()),
+                Err(error) => ensure(error.code() == tonic::Code::AlreadyExists, || {
+                    error.to_string()
+                }),
+            }
+        },
+    );
 }

@@ -15,22 +15,22 @@ use tenure_raft::tls::PeerTlsOptions;
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffic};
 
-use crate::{ensure, make, others, run, start, text, three, wish};
+use crate::{create_token, ensure, others, run, start, text, three_nodes, token_request};
 
 /// A fourth node joins a cluster under load with a quorum of shares, and serves requests.
 #[test]
 fn a_new_node_joins() {
     run("membership::a_new_node_joins", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
         traffic.wait_acked(50).await?;
         let new = cluster.add_node().await?;
         // Shares of a different key do not admit the node.
         let keys = cluster.keys()?.clone();
         let node = cluster.node(new)?;
-        tenure_tests::server_cluster::until(
+        tenure_tests::server_cluster::wait_until(
             "the new node found the cluster",
-            tenure_tests::server_cluster::SOON,
+            tenure_tests::server_cluster::WAIT_TIMEOUT,
             async || match node.status().await {
                 Ok(status) if status.threshold == 3 => Ok(()),
                 Ok(status) => Err(format!("{status:?}")),
@@ -39,24 +39,25 @@ fn a_new_node_joins() {
         )
         .await?;
         for share in 1..=3 {
-            let refused = node.client().unseal(&[share; 33]).await;
-            ensure(refused.is_err(), || "an invalid share was accepted".into())?;
+            let rejected = node.client().unseal(&[share; 33]).await;
+            ensure(rejected.is_err(), || "an invalid share was accepted".into())?;
         }
         ensure(cluster.member(new).await.is_err(), || {
             "the node joined without valid shares".into()
         })?;
         cluster.unseal(new).await?;
-        cluster.wait_complete().await?;
-        let notes = traffic.finish().await?;
-        notes.verify(&cluster, &[new]).await?;
-        scenario.say("the new node has all the data");
+        cluster.wait_converged().await?;
+        let ledger = traffic.finish().await?;
+        ledger.verify(&cluster, &[new]).await?;
+        scenario.log("the new node has all the data");
         // A write through the new node is visible on all four nodes.
         for index in 0..4 {
             cluster.unseal(index).await?;
         }
-        let (token, _) = make(&cluster.root_at(new)?, wish("through-the-new")).await?;
+        let (token, _) =
+            create_token(&cluster.root_at(new)?, token_request("through-the-new")).await?;
         for node in &cluster.nodes {
-            node.accepts(&token).await?;
+            node.ensure_accepts(&token).await?;
         }
         ensure(keys.shares.len() == 5, || "keys changed".into())
     });
@@ -71,15 +72,15 @@ fn a_node_joins_by_token() {
             ..ServerOptions::new(1)?
         };
         let mut cluster = start(scenario, options).await?;
-        let (plain, _) = make(&cluster.client()?, wish("plain")).await?;
+        let (plain, _) = create_token(&cluster.client()?, token_request("plain")).await?;
         let code = cluster
             .node(0)?
-            .client_of(&plain)
+            .client_with_token(&plain)
             .create_join_token(None)
             .await;
         let code = code.err().map(|error| error.code());
         ensure(code == Some(Code::PermissionDenied), || format!("{code:?}"))?;
-        let made = cluster
+        let created = cluster
             .client()?
             .create_join_token(None)
             .await
@@ -94,12 +95,14 @@ fn a_node_joins_by_token() {
                 .await
                 .err()
                 .map(|e| e.code());
-            let fits = matches!(code, Some(Code::InvalidArgument | Code::PermissionDenied));
-            ensure(fits, || format!("joining with a wrong token: {code:?}"))?;
+            let is_expected = matches!(code, Some(Code::InvalidArgument | Code::PermissionDenied));
+            ensure(is_expected, || {
+                format!("joining with a wrong token: {code:?}")
+            })?;
         }
         let id = node
             .client()
-            .join(&peers, Some(&made.token))
+            .join(&peers, Some(&created.token))
             .await
             .map_err(text)?;
         ensure(id.is_some(), || "no id".into())?;
@@ -107,11 +110,15 @@ fn a_node_joins_by_token() {
             "a join token unsealed the node".into()
         })?;
         cluster.unseal(new).await?;
-        cluster.wait_complete().await?;
-        cluster.node(new)?.accepts(&plain).await?;
+        cluster.wait_converged().await?;
+        cluster.node(new)?.ensure_accepts(&plain).await?;
         // A join token is not an API token.
-        let token = made.token.clone();
-        let used = cluster.node(0)?.client_of(&token).lookup_self().await;
+        let token = created.token.clone();
+        let used = cluster
+            .node(0)?
+            .client_with_token(&token)
+            .lookup_self()
+            .await;
         ensure(used.is_err(), || {
             "a join token is accepted by the API".into()
         })
@@ -120,9 +127,9 @@ fn a_node_joins_by_token() {
 
 /// A node that lost its disk rejoins under the same name with a new ID, which replaces the old one.
 #[test]
-fn a_wiped_node_comes_back() {
-    run("membership::wiped_node_rejoins_with_a_new_id", async |scenario| {
-        let mut cluster = three(scenario).await?;
+fn wiped_node_rejoins_with_a_new_id() {
+    run("membership::wiped_node_rejoins_with_a", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
         let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
         traffic.wait_acked(50).await?;
         let victim = cluster.standby().await?;
@@ -133,7 +140,7 @@ fn a_wiped_node_comes_back() {
         let status = cluster.node(victim)?.status().await.map_err(text)?;
         ensure(status.sealed, || "a wiped node is unsealed".into())?;
         cluster.unseal(victim).await?;
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
         let members = cluster.members().await?.members;
         let new = cluster.member(victim).await?.node_id;
         ensure(new > old, || format!("its id is {new}, was {old}"))?;
@@ -142,8 +149,8 @@ fn a_wiped_node_comes_back() {
             "the old ID is still a member".into()
         })?;
         traffic.wait_acked(50).await?;
-        let notes = traffic.finish().await?;
-        notes.verify(&cluster, &[victim]).await?;
+        let ledger = traffic.finish().await?;
+        ledger.verify(&cluster, &[victim]).await?;
         // The rejoined node counts towards the quorum, so another node can fail.
         let active = cluster.wait_active().await?;
         let gone = if active == victim {
@@ -153,23 +160,23 @@ fn a_wiped_node_comes_back() {
         };
         cluster.node_mut(gone)?.kill();
         cluster.wait_active().await?;
-        make(&cluster.client()?, wish("after")).await?;
+        create_token(&cluster.client()?, token_request("after")).await?;
         Ok(())
     });
 }
 
 /// After root removes a member, the others continue and the removed node stops serving.
 #[test]
-fn a_removed_node_is_out() {
+fn removed_node_stops_serving() {
     run("membership::removed_node_stops_serving", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let (plain, _) = make(&cluster.client()?, wish("plain")).await?;
+        let mut cluster = three_nodes(scenario).await?;
+        let (plain, _) = create_token(&cluster.client()?, token_request("plain")).await?;
         let victim = cluster.standby().await?;
         let name = cluster.node(victim)?.name.clone();
-        let peer = tenure_client_peer(&name);
+        let peer = peer_by_name(&name);
         let denied = cluster
             .node(victim)?
-            .client_of(&plain)
+            .client_with_token(&plain)
             .remove_peer(peer.clone())
             .await;
         let code = denied.err().map(|error| error.code());
@@ -180,50 +187,58 @@ fn a_removed_node_is_out() {
             .await
             .map_err(text)?;
         let members = cluster
-            .client_of(&others(victim))?
+            .client_for_nodes(&others(victim))?
             .cluster_status()
             .await
             .map_err(text)?;
         ensure(members.members.len() == 2, || {
             format!("{} members", members.members.len())
         })?;
-        let again = cluster.client_of(&others(victim))?.remove_peer(peer).await;
+        let again = cluster
+            .client_for_nodes(&others(victim))?
+            .remove_peer(peer)
+            .await;
         let code = again.err().map(|error| error.code());
         ensure(code == Some(Code::NotFound), || {
             format!("removed twice: {code:?}")
         })?;
-        let (late, _) = make(&cluster.client_of(&others(victim))?, wish("late")).await?;
+        let (late, _) = create_token(
+            &cluster.client_for_nodes(&others(victim))?,
+            token_request("late"),
+        )
+        .await?;
         cluster
             .node(victim)?
             .wait_health("tenure.ready", Health::NotServing)
             .await?;
         let once = std::time::Duration::ZERO;
-        let asked = cluster
+        let result = cluster
             .root_at(victim)?
             .with_retry_window(once)
             .lookup_token(&late)
             .await;
-        ensure(asked.is_err(), || "the removed node serves reads".into())
+        ensure(result.is_err(), || "the removed node serves reads".into())
     });
 }
 
-fn tenure_client_peer(name: &str) -> tenure_client::Peer {
+fn peer_by_name(name: &str) -> tenure_client::Peer {
     tenure_client::Peer::Name(name.to_owned())
 }
 
 /// A non-member has its own certificate, the cluster ID and a valid token. Every RPC on the peer
 /// port rejects it, including forwarding.
 #[test]
-fn a_stranger_on_the_peer_port() {
+fn peer_port_rejects_non_members() {
     run(
         "membership::peer_port_rejects_non_members",
         async |scenario| {
-            let cluster = three(scenario).await?;
+            let cluster = three_nodes(scenario).await?;
             let before = cluster.members().await?;
             for index in 0..3 {
-                for (rpc, code) in strange_calls(scenario, &cluster, index).await? {
-                    let refused = matches!(code, Code::PermissionDenied | Code::Unauthenticated);
-                    ensure(refused, || format!("{rpc} on node {index}: {code:?}"))?;
+                for (rpc, code) in call_as_non_member(scenario, &cluster, index).await? {
+                    let is_rejected =
+                        matches!(code, Code::PermissionDenied | Code::Unauthenticated);
+                    ensure(is_rejected, || format!("{rpc} on node {index}: {code:?}"))?;
                 }
             }
             let after = cluster.members().await?;
@@ -239,17 +254,17 @@ fn a_stranger_on_the_peer_port() {
                 .address(url)
                 .ca_pem(cluster.authority.pem())
                 .build();
-            let asked = api
+            let client = api
                 .map_err(text)?
                 .with_retry_window(std::time::Duration::ZERO);
-            ensure(asked.seal_status().await.is_err(), || {
+            ensure(client.seal_status().await.is_err(), || {
                 "the peer port serves the API".into()
             })
         },
     );
 }
 
-async fn strange_calls(
+async fn call_as_non_member(
     scenario: &Scenario,
     cluster: &ServerCluster,
     index: usize,
@@ -276,7 +291,7 @@ async fn strange_calls(
         node_id: 1,
         committed: false,
     };
-    let asked = wire::VoteRequest {
+    let vote_request = wire::VoteRequest {
         vote: Some(vote),
         last_log_id: Some(wire::LogId {
             term: 1_000,
@@ -286,27 +301,37 @@ async fn strange_calls(
     };
     codes.push((
         "Vote",
-        raft.vote(asked).await.map_or_else(code, |_| Code::Ok),
+        raft.vote(vote_request)
+            .await
+            .map_or_else(code, |_| Code::Ok),
     ));
     codes.push((
         "PreVote",
-        raft.pre_vote(asked).await.map_or_else(code, |_| Code::Ok),
+        raft.pre_vote(vote_request)
+            .await
+            .map_or_else(code, |_| Code::Ok),
     ));
-    let asked = raft.read_index(wire::ReadIndexRequest {}).await;
-    codes.push(("ReadIndex", asked.map_or_else(code, |_| Code::Ok)));
-    let asked = raft.status(wire::PeerStatusRequest::default()).await;
-    codes.push(("Status", asked.map_or_else(code, |_| Code::Ok)));
-    let asked = raft
+    let vote_request = raft.read_index(wire::ReadIndexRequest {}).await;
+    codes.push(("ReadIndex", vote_request.map_or_else(code, |_| Code::Ok)));
+    let vote_request = raft.status(wire::PeerStatusRequest::default()).await;
+    codes.push(("Status", vote_request.map_or_else(code, |_| Code::Ok)));
+    let vote_request = raft
         .request_hand_over(wire::HandOverRequest { node_id: 1 })
         .await;
-    codes.push(("RequestHandOver", asked.map_or_else(code, |_| Code::Ok)));
+    codes.push((
+        "RequestHandOver",
+        vote_request.map_or_else(code, |_| Code::Ok),
+    ));
     let chunk = wire::SnapshotChunk {
         part: Some(wire::snapshot_chunk::Part::Header(
             wire::SnapshotHeader::default(),
         )),
     };
-    let asked = raft.install_snapshot(tokio_stream::once(chunk)).await;
-    codes.push(("InstallSnapshot", asked.map_or_else(code, |_| Code::Ok)));
+    let vote_request = raft.install_snapshot(tokio_stream::once(chunk)).await;
+    codes.push((
+        "InstallSnapshot",
+        vote_request.map_or_else(code, |_| Code::Ok),
+    ));
     let forward = wire::ForwardRequest {
         format: 1,
         method: "/tenure.v1.TokenService/LookupSelf".to_owned(),
@@ -315,8 +340,8 @@ async fn strange_calls(
         ..wire::ForwardRequest::default()
     };
     let mut forwarder = ForwardServiceClient::new(channel.clone());
-    let asked = forwarder.forward(forward).await;
-    codes.push(("Forward", asked.map_or_else(code, |_| Code::Ok)));
+    let vote_request = forwarder.forward(forward).await;
+    codes.push(("Forward", vote_request.map_or_else(code, |_| Code::Ok)));
     let request = wire::JoinRequest {
         format: 1,
         name: "stranger".into(),
@@ -325,20 +350,20 @@ async fn strange_calls(
         proof: Some(wire::join_request::Proof::JoinToken(vec![7; 32].into())),
         ..Default::default()
     };
-    let passed_on = wire::JoinRequest {
+    let forwarded = wire::JoinRequest {
         forwarded_public_key: key.public_key(),
         ..request.clone()
     };
     let mut join = JoinServiceClient::new(channel);
-    let asked = join.join(request).await;
+    let vote_request = join.join(request).await;
     codes.push((
         "Join with a made up token",
-        asked.map_or_else(code, |_| Code::Ok),
+        vote_request.map_or_else(code, |_| Code::Ok),
     ));
-    let asked = join.join(passed_on).await;
+    let vote_request = join.join(forwarded).await;
     codes.push((
         "Join, pretending to be forwarded",
-        asked.map_or_else(code, |_| Code::Ok),
+        vote_request.map_or_else(code, |_| Code::Ok),
     ));
     Ok(codes)
 }

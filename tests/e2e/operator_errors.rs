@@ -4,14 +4,14 @@ use std::path::Path;
 
 use tenure_client::{Applied, Health, Peer};
 use tenure_tests::process::copy_dir;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use crate::{ensure, make, others, run, text, three, wish};
+use crate::{create_token, ensure, others, run, text, three_nodes, token_request};
 
 /// Waits until a node's process fails with `message` in its log.
 async fn fails_with(cluster: &mut ServerCluster, index: usize, message: &str) -> Outcome<()> {
     let process = cluster.node_mut(index)?.process()?;
-    let status = until("the node stops", SOON, async || {
+    let status = wait_until("the node stops", WAIT_TIMEOUT, async || {
         process.exited().ok_or("still running")
     })
     .await?;
@@ -23,7 +23,7 @@ async fn fails_with(cluster: &mut ServerCluster, index: usize, message: &str) ->
 
 /// Waits until the leader reports a member with lost data, or no longer does.
 async fn wait_reported(cluster: &ServerCluster, leader: usize, expected: bool) -> Outcome<()> {
-    until("the leader's problems", SOON, async || {
+    wait_until("the leader's problems", WAIT_TIMEOUT, async || {
         let problems = cluster.node(leader)?.status().await.map_err(text)?.problems;
         let found = problems
             .iter()
@@ -44,7 +44,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
     run(
         "operator_errors::a_follower_from_an_older_copy",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let (leader, follower) = (cluster.wait_active().await?, cluster.standby().await?);
             let (data, copy) = (
                 cluster.node(follower)?.data.clone(),
@@ -53,16 +53,17 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
             cluster.node_mut(follower)?.kill();
             copy_dir(&data, &copy).map_err(text)?;
             cluster.restart(follower).await?;
-            let (token, _) = make(&cluster.root_at(leader)?, wish("after the copy")).await?;
+            let (token, _) =
+                create_token(&cluster.root_at(leader)?, token_request("after the copy")).await?;
             cluster.unseal(follower).await?;
-            cluster.wait_complete().await?;
+            cluster.wait_converged().await?;
 
             cluster.node_mut(follower)?.kill();
             replace_dir(&copy, &data)?;
             cluster.launch(follower)?;
             fails_with(&mut cluster, follower, "is an older copy").await?;
             wait_reported(&cluster, leader, true).await?;
-            make(&cluster.root_at(leader)?, wish("still serving")).await?;
+            create_token(&cluster.root_at(leader)?, token_request("still serving")).await?;
             // A restart does not hide it.
             cluster.launch(follower)?;
             fails_with(&mut cluster, follower, "the Raft log is shorter").await?;
@@ -70,7 +71,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
             std::fs::remove_dir_all(&data).map_err(text)?;
             cluster.restart(follower).await?;
             cluster.unseal(follower).await?;
-            cluster.node(follower)?.accepts(&token).await?;
+            cluster.node(follower)?.ensure_accepts(&token).await?;
             wait_reported(&cluster, leader, false).await
         },
     );
@@ -79,7 +80,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
 #[test]
 fn removing_a_member_that_the_quorum_needs_is_rejected() {
     run("operator_errors::removing_a_member", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let leader = cluster.wait_active().await?;
         let [dead, healthy] = others(leader);
         let (dead_member, healthy_member) =
@@ -95,7 +96,7 @@ fn removing_a_member_that_the_quorum_needs_is_rejected() {
         ensure(names_cause && error.applied() == Applied::No, || {
             text(&error)
         })?;
-        make(&client, wish("still serving")).await?;
+        create_token(&client, token_request("still serving")).await?;
         client
             .remove_peer(Peer::Id(dead_member.node_id))
             .await
@@ -108,7 +109,7 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
     run(
         "operator_errors::a_cloned_data_directory",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let original = cluster.standby().await?;
             let clone = cluster.add_node().await?;
             cluster.node_mut(clone)?.kill();
@@ -123,8 +124,12 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
 
             cluster.launch(clone)?;
             fails_with(&mut cluster, clone, "is already running at").await?;
-            let (token, _) = make(&cluster.root_at(original)?, wish("after the clone")).await?;
-            cluster.node(original)?.accepts(&token).await?;
+            let (token, _) = create_token(
+                &cluster.root_at(original)?,
+                token_request("after the clone"),
+            )
+            .await?;
+            cluster.node(original)?.ensure_accepts(&token).await?;
 
             // With the original gone, its directory runs under another name and address.
             cluster.node_mut(original)?.kill();
@@ -135,12 +140,12 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
                 .node(clone)?
                 .wait_health("tenure.ready", Health::Serving)
                 .await?;
-            cluster.node(clone)?.accepts(&token).await?;
+            cluster.node(clone)?.ensure_accepts(&token).await?;
 
             // Now the first directory is the outdated copy.
             cluster.launch(original)?;
             fails_with(&mut cluster, original, "is already running at").await?;
-            cluster.node(clone)?.accepts(&token).await
+            cluster.node(clone)?.ensure_accepts(&token).await
         },
     );
 }

@@ -9,28 +9,28 @@ use tenure_client::{Client, Secret};
 use tenure_tests::Scenario;
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{
-    Network, Outcome, SOON, ServerCluster, ServerOptions, Traffic, may_make_networks,
-    refused_token, until,
+    Network, Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, can_create_networks,
+    is_invalid_token, wait_until,
 };
 
 use tokio::task::JoinSet;
 
-use crate::{ALL, ensure, make, others, run, start, text, wish};
+use crate::{ALL, create_token, ensure, others, run, start, text, token_request};
 
 /// The longest acceptable write gap after the active node is isolated. Lease expiry and an election
 /// take about a second; the rest allows for a busy machine.
-const GAP: Duration = Duration::from_secs(8);
+const MAX_GAP: Duration = Duration::from_secs(8);
 /// The deadline of calls to the isolated node.
-const LATE_CALLS: Duration = Duration::from_secs(1);
+const SHORT_DEADLINE: Duration = Duration::from_secs(1);
 
 /// A deadline that calls must not reach.
-const LONG_CALLS: Duration = Duration::from_secs(12);
+const LONG_DEADLINE: Duration = Duration::from_secs(12);
 /// CI sets this when it runs as root, which turns a skipped test into a failure.
 const SKIP_NOTHING: &str = "TENURE_TEST_SKIP_NOTHING";
 
 /// Reports that a test cannot run on this machine.
-pub fn say_skipped(name: &str, why: &str) {
-    let reason = format!("{name}: SKIPPED: {why}");
+pub fn report_skipped(name: &str, error: &str) {
+    let reason = format!("{name}: SKIPPED: {error}");
     assert!(std::env::var_os(SKIP_NOTHING).is_none(), "{reason}");
     // Write directly, because the test harness captures `eprintln!`.
     let _ = writeln!(std::io::stderr(), "{reason}");
@@ -38,8 +38,8 @@ pub fn say_skipped(name: &str, why: &str) {
 
 /// Runs a test on a private network, or skips it if the process lacks the privileges.
 fn run_on_network(name: &str, body: impl AsyncFnOnce(&Scenario, &Network) -> Outcome<()>) {
-    if !may_make_networks() {
-        return say_skipped(name, "network namespaces need root");
+    if !can_create_networks() {
+        return report_skipped(name, "network namespaces need root");
     }
     run(name, async |scenario| {
         let network = Network::new(ALL.len())?;
@@ -51,9 +51,14 @@ fn run_on_network(name: &str, body: impl AsyncFnOnce(&Scenario, &Network) -> Out
 type Link = (usize, usize);
 
 /// Returns all links to and from a node.
-fn both_ways(lone: usize) -> [Link; 4] {
-    let [one, other] = others(lone);
-    [(lone, one), (one, lone), (lone, other), (other, lone)]
+fn both_ways(isolated: usize) -> [Link; 4] {
+    let [one, other] = others(isolated);
+    [
+        (isolated, one),
+        (one, isolated),
+        (isolated, other),
+        (other, isolated),
+    ]
 }
 
 fn cut(network: &Network, links: &[Link]) -> Outcome<()> {
@@ -85,9 +90,11 @@ fn a_leader_cut_off_serves_nothing() {
         async |scenario, network| {
             let mut cluster = three_on(scenario, network).await?;
             for round in 0..scale() {
-                let lone = cluster.wait_active().await?;
-                let gap = cut_off(&mut cluster, lone, network, &both_ways(lone)).await?;
-                scenario.say(format!("round {round}: node {lone} cut off, gap {gap:?}"));
+                let isolated = cluster.wait_active().await?;
+                let gap = cut_off(&mut cluster, isolated, network, &both_ways(isolated)).await?;
+                scenario.log(format!(
+                    "round {round}: node {isolated} cut off, gap {gap:?}"
+                ));
             }
             Ok(())
         },
@@ -97,19 +104,21 @@ fn a_leader_cut_off_serves_nothing() {
 /// One-way partitions: the active node can receive but not send, and then send but not receive.
 /// Both are handled like a full partition.
 #[test]
-fn a_leader_that_only_hears_or_only_speaks_serves_nothing() {
+fn leader_with_a_one_way_partition_serves_nothing() {
     run_on_network(
         "partition::leader_with_a_one_way_partition_serves_nothing",
         async |scenario, network| {
             let mut cluster = three_on(scenario, network).await?;
-            for hears in [true, false] {
-                let lone = cluster.wait_active().await?;
-                let links = others(lone).map(|other| match hears {
-                    true => (lone, other),
-                    false => (other, lone),
+            for can_receive in [true, false] {
+                let isolated = cluster.wait_active().await?;
+                let links = others(isolated).map(|other| match can_receive {
+                    true => (isolated, other),
+                    false => (other, isolated),
                 });
-                let gap = cut_off(&mut cluster, lone, network, &links).await?;
-                scenario.say(format!("node {lone} can receive: {hears}; gap {gap:?}"));
+                let gap = cut_off(&mut cluster, isolated, network, &links).await?;
+                scenario.log(format!(
+                    "node {isolated} can receive: {can_receive}; gap {gap:?}"
+                ));
             }
             Ok(())
         },
@@ -120,25 +129,25 @@ fn a_leader_that_only_hears_or_only_speaks_serves_nothing() {
 /// quorum. The second conflicts with it, and cannot be replanned until it is applied. Both must
 /// fail as soon as the leader detects the lost quorum, instead of waiting for their deadline.
 #[test]
-fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
+fn conflict_on_an_isolated_leader_fails_promptly() {
     run_on_network(
         "partition::conflict_on_an_isolated_leader_fails_promptly",
         async |scenario, network| {
             let mut cluster = three_on(scenario, network).await?;
-            let (token, _) = make(&cluster.client()?, wish("busy")).await?;
-            let lone = cluster.wait_active().await?;
+            let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
+            let isolated = cluster.wait_active().await?;
             // A client with several addresses is not queued to wait for an active node, so list
             // this node twice.
-            let inside = cluster.client_of(&[lone, lone])?;
-            let inside = inside.with_token(token.clone()).map_err(text)?;
-            let inside = inside.with_retry_window(Duration::ZERO);
-            inside.renew_self(None).await.map_err(text)?;
-            cut(network, &both_ways(lone))?;
-            let began = Instant::now();
+            let minority = cluster.client_for_nodes(&[isolated, isolated])?;
+            let minority = minority.with_token(token.clone()).map_err(text)?;
+            let minority = minority.with_retry_window(Duration::ZERO);
+            minority.renew_self(None).await.map_err(text)?;
+            cut(network, &both_ways(isolated))?;
+            let started = Instant::now();
             let mut calls = JoinSet::new();
             for _ in 0..2 {
-                let inside = inside.with_deadline(LONG_CALLS);
-                calls.spawn(async move { (inside.renew_self(None).await, began.elapsed()) });
+                let minority = minority.with_deadline(LONG_DEADLINE);
+                calls.spawn(async move { (minority.renew_self(None).await, started.elapsed()) });
             }
             let mut took = Vec::new();
             while let Some(call) = calls.join_next().await {
@@ -148,12 +157,12 @@ fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
                 })?;
                 took.push(after);
             }
-            scenario.say(format!("the calls took {took:?}"));
-            heal(network, &both_ways(lone))?;
-            ensure(took[1] < LONG_CALLS / 2, || {
+            scenario.log(format!("the calls took {took:?}"));
+            heal(network, &both_ways(isolated))?;
+            ensure(took[1] < LONG_DEADLINE / 2, || {
                 format!("a call waited for its deadline: {took:?}")
             })?;
-            cluster.wait_complete().await
+            cluster.wait_converged().await
         },
     );
 }
@@ -162,33 +171,37 @@ fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
 /// writes. Returns the write gap.
 async fn cut_off(
     cluster: &mut ServerCluster,
-    lone: usize,
+    isolated: usize,
     network: &Network,
     links: &[Link],
 ) -> Outcome<Duration> {
-    let (gone, _) = make(&cluster.client()?, wish("gone")).await?;
-    let (kept, _) = make(&cluster.client()?, wish("kept")).await?;
-    let inside = cluster.root_at(lone)?.with_retry_window(Duration::ZERO);
+    let (revoked, _) = create_token(&cluster.client()?, token_request("gone")).await?;
+    let (valid, _) = create_token(&cluster.client()?, token_request("kept")).await?;
+    let minority = cluster.root_at(isolated)?.with_retry_window(Duration::ZERO);
     // One load uses only the majority, and the other uses all nodes.
-    let majority = Traffic::start(cluster, &others(lone), 2)?;
+    let majority = Traffic::start(cluster, &others(isolated), 2)?;
     let everywhere = Traffic::start(cluster, &ALL, 2)?;
     majority.wait_acked(50).await?;
 
-    let began = Instant::now();
+    let started = Instant::now();
     cut(network, links)?;
-    let next = until("the majority has an active node", SOON, async || {
-        let found = cluster.actives().await;
-        let next = found.into_iter().find(|index| *index != lone);
-        next.ok_or("none")
-    })
+    let next = wait_until(
+        "the majority has an active node",
+        WAIT_TIMEOUT,
+        async || {
+            let found = cluster.active_nodes().await;
+            let next = found.into_iter().find(|index| *index != isolated);
+            next.ok_or("none")
+        },
+    )
     .await?;
     majority.wait_acked(50).await?;
-    let gap = majority.longest_gap(began);
-    let away = cluster.client_of(&others(lone))?;
-    away.revoke_token(&gone).await.map_err(text)?;
-    serves_nothing(&inside, &gone).await?;
+    let gap = majority.longest_gap(started);
+    let majority_client = cluster.client_for_nodes(&others(isolated))?;
+    majority_client.revoke_token(&revoked).await.map_err(text)?;
+    serves_nothing(&minority, &revoked).await?;
     cluster
-        .node(lone)?
+        .node(isolated)?
         .wait_health("tenure.active", tenure_client::Health::NotServing)
         .await?;
     majority.wait_acked(50).await?;
@@ -196,48 +209,50 @@ async fn cut_off(
 
     cluster.wait_active().await?;
     // Once the node responds again, it must never serve its stale state.
-    until(
+    wait_until(
         "the isolated node serves again",
-        SOON,
-        async || match inside.lookup_token(&gone).await {
+        WAIT_TIMEOUT,
+        async || match minority.lookup_token(&revoked).await {
             Ok(_) => Ok(Err("a revoked token was returned".to_owned())),
-            Err(error) if refused_token(&error) => Ok(Ok(())),
+            Err(error) if is_invalid_token(&error) => Ok(Ok(())),
             Err(error) => Err(error.to_string()),
         },
     )
     .await??;
-    cluster.wait_complete().await?;
+    cluster.wait_converged().await?;
     for traffic in [majority, everywhere] {
         traffic.wait_acked(20).await?;
         traffic.finish().await?.verify(cluster, &ALL).await?;
     }
     for node in &cluster.nodes {
-        node.accepts(&kept).await?;
-        node.refuses(&gone).await?;
+        node.ensure_accepts(&valid).await?;
+        node.ensure_rejects(&revoked).await?;
     }
-    ensure(next != lone && gap < GAP, || format!("a gap of {gap:?}"))?;
+    ensure(next != isolated && gap < MAX_GAP, || {
+        format!("a gap of {gap:?}")
+    })?;
     Ok(gap)
 }
 
 /// Checks that the isolated node acknowledges no write and neither accepts nor rejects a token. A
 /// rejection would also be a claim about state that it cannot verify.
-async fn serves_nothing(inside: &Client, gone: &Secret) -> Outcome<()> {
-    let inside = inside.with_deadline(LATE_CALLS);
+async fn serves_nothing(minority: &Client, revoked: &Secret) -> Outcome<()> {
+    let minority = minority.with_deadline(SHORT_DEADLINE);
     let mut calls = JoinSet::new();
     for _ in 0..8 {
-        let (writer, reader, gone) = (inside.clone(), inside.clone(), gone.clone());
+        let (writer, reader, revoked) = (minority.clone(), minority.clone(), revoked.clone());
         calls.spawn(async move {
-            let written = writer.create_token(wish("inside")).await;
+            let written = writer.create_token(token_request("inside")).await;
             ensure(written.is_err(), || {
                 "a write was acknowledged without a quorum".into()
             })
         });
         calls.spawn(async move {
-            let judged = match reader.lookup_token(&gone).await {
+            let decided = match reader.lookup_token(&revoked).await {
                 Ok(_) => true,
-                Err(error) => refused_token(&error),
+                Err(error) => is_invalid_token(&error),
             };
-            ensure(!judged, || "a read was served without a quorum".into())
+            ensure(!decided, || "a read was served without a quorum".into())
         });
     }
     while let Some(call) = calls.join_next().await {

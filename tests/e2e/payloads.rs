@@ -5,8 +5,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_client::proto::{CreateTokenRequest, LeaseEventKind, WatchRequest};
 
 use crate::http_client::Http;
-use crate::streams::{events, granted, opened};
-use crate::{ensure, make, run, text, three, wish};
+use crate::streams::{events, grant_lease, open_watch};
+use crate::{create_token, ensure, run, text, three_nodes, token_request};
 
 const READER: &str = r#"
 path "sys/leases/payload/db/*" { capabilities = ["read"] }
@@ -15,28 +15,28 @@ path "sys/leases/watch/db" { capabilities = ["read"] }
 "#;
 
 #[test]
-fn what_is_on_lease_reaches_who_may_read_it() {
-    run("payloads::authorized_reader_receives_lease_payloads", async |scenario| {
-        let cluster = three(scenario).await?;
+fn authorized_reader_receives_lease_payloads() {
+    run("payloads::authorized_reader_receives", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("reader", READER).await.map_err(text)?;
-        let (giver, _) = make(&root, wish("giver")).await?;
+        let (owner, _) = create_token(&root, token_request("giver")).await?;
         let request = CreateTokenRequest {
             policies: vec!["reader".to_owned()],
-            ..wish("reader")
+            ..token_request("reader")
         };
-        let (reader, _) = make(&root, request).await?;
+        let (reader, _) = create_token(&root, request).await?;
         for index in 0..3 {
-            let giver = cluster.node((index + 1) % 3)?.client_of(&giver);
-            let client = cluster.node(index)?.client_of(&reader);
+            let owner = cluster.node((index + 1) % 3)?.client_with_token(&owner);
+            let client = cluster.node(index)?.client_with_token(&reader);
             let request = WatchRequest {
                 prefix: "db".to_owned(),
                 payloads: true,
                 ..WatchRequest::default()
             };
-            let mut watch = opened(client.watch(request)).await?;
-            let id = granted(&giver, &format!("db/{index}"), 3600).await?;
-            let hidden = granted(&giver, &format!("web/{index}"), 3600).await?;
+            let mut watch = open_watch(client.watch(request)).await?;
+            let id = grant_lease(&owner, &format!("db/{index}"), 3600).await?;
+            let hidden = grant_lease(&owner, &format!("web/{index}"), 3600).await?;
 
             let event = events(&mut watch, 1).await?.remove(0);
             ensure(event.kind() == LeaseEventKind::Granted, || {
@@ -49,10 +49,10 @@ fn what_is_on_lease_reaches_who_may_read_it() {
             ensure(read.payload.as_deref() == Some(b"a payload"), || {
                 "the read returned the wrong payload".into()
             })?;
-            let refused = client.read_lease_payload(&hidden).await.err();
-            let reason = refused.as_ref().and_then(|error| error.reason());
+            let rejection = client.read_lease_payload(&hidden).await.err();
+            let reason = rejection.as_ref().and_then(|error| error.reason());
             ensure(reason == Some("PERMISSION_DENIED"), || {
-                format!("{refused:?}")
+                format!("{rejection:?}")
             })?;
             let listed = client
                 .list_readable_leases("db", 0, "")
@@ -63,13 +63,13 @@ fn what_is_on_lease_reaches_who_may_read_it() {
                 || format!("{listed:?}"),
             )?;
 
-            let mut http = Http::to(&cluster, index, reader.expose()).await?;
+            let mut http = Http::connect(&cluster, index, reader.expose()).await?;
             let path = format!("sys/leases/payload/{id}");
-            let shown = http.ask("GET", &path, "").await?.must_be(200)?;
-            let payload = shown.text("/data/payload")?;
+            let response = http.request("GET", &path, "").await?.must_be(200)?;
+            let payload = response.text("/data/payload")?;
             ensure(payload == STANDARD.encode("a payload"), || payload)?;
 
-            giver.revoke_lease(&id).await.map_err(text)?;
+            owner.revoke_lease(&id).await.map_err(text)?;
             let event = events(&mut watch, 1).await?.remove(0);
             ensure(event.kind() == LeaseEventKind::Revoked, || {
                 format!("{event:?}")

@@ -15,7 +15,7 @@ use tenure_client::Secret;
 use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
-use crate::program::User;
+use crate::program::CliUser;
 use crate::{ensure, run, text};
 
 /// A share holder with an OpenPGP key pair.
@@ -60,21 +60,21 @@ impl Holder {
     }
 
     /// Decrypts a base64-encoded message.
-    fn open(&self, message: &Value) -> Outcome<Vec<u8>> {
+    fn decrypt(&self, message: &Value) -> Outcome<Vec<u8>> {
         let message = message.as_str().ok_or("no message")?;
         let message = STANDARD.decode(message).map_err(text)?;
         let message = Message::from_bytes(message.as_slice()).map_err(text)?;
-        let mut opened = message.decrypt(&"".into(), &self.pair).map_err(text)?;
-        opened.as_data_vec().map_err(text)
+        let mut decrypted = message.decrypt(&"".into(), &self.pair).map_err(text)?;
+        decrypted.as_data_vec().map_err(text)
     }
 
     /// Decrypts a share.
     fn share(&self, message: &Value) -> Outcome<Vec<u8>> {
-        hex::decode(self.open(message)?).map_err(text)
+        hex::decode(self.decrypt(message)?).map_err(text)
     }
 
     fn token(&self, message: &Value) -> Outcome<Secret> {
-        let token = String::from_utf8(self.open(message)?).map_err(text)?;
+        let token = String::from_utf8(self.decrypt(message)?).map_err(text)?;
         Ok(Secret::new(token))
     }
 }
@@ -111,7 +111,7 @@ fn shares_and_tokens_under_pgp_keys() {
         let ca = scenario.dir().join("ca.pem");
         std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
         let address = cluster.node(0)?.url();
-        let user = |token: Option<&Secret>| User {
+        let user = |token: Option<&Secret>| CliUser {
             home: scenario.dir(),
             address: address.clone(),
             ca: Some(ca.display().to_string()),
@@ -120,14 +120,14 @@ fn shares_and_tokens_under_pgp_keys() {
         let list = format!("-pgp-keys={}", files.join(","));
         let anyone = user(None);
         for bad in ["-pgp-keys=keybase:somebody", "-pgp-keys=/nonexistent"] {
-            let code = anyone.code(&["operator", "init", bad])?;
+            let code = anyone.exit_code(&["operator", "init", bad])?;
             ensure(code == Some(1), || format!("{bad}: {code:?}"))?;
         }
-        let few = anyone.code(&["operator", "init", "-n", "4", &list])?;
+        let few = anyone.exit_code(&["operator", "init", "-n", "4", &list])?;
         ensure(few == Some(2), || {
             format!("four shares, three keys: {few:?}")
         })?;
-        let of_token = format!("-root-token-pgp-key={}", files[1]);
+        let token_key_flag = format!("-root-token-pgp-key={}", files[1]);
         let init = [
             "operator",
             "init",
@@ -136,21 +136,21 @@ fn shares_and_tokens_under_pgp_keys() {
             "-t",
             "2",
             &list,
-            &of_token,
+            &token_key_flag,
             "-format=json",
         ];
-        let made: Value = serde_json::from_str(&anyone.good(&init)?).map_err(text)?;
-        let root = holders[1].token(&made["root_token"])?;
+        let initialized: Value = serde_json::from_str(&anyone.run_ok(&init)?).map_err(text)?;
+        let root = holders[1].token(&initialized["root_token"])?;
         let keys = Keys {
-            shares: shares(&holders, &made["unseal_keys_b64"])?,
+            shares: shares(&holders, &initialized["unseal_keys_b64"])?,
             threshold: 2,
             root: root.clone(),
         };
         cluster.node(0)?.unseal(&keys.shares[1..]).await?;
         cluster.keys = Some(keys.clone());
         cluster.wait_active().await?;
-        cluster.node(0)?.accepts(&root).await?;
-        scenario.say("unsealed with the decrypted shares");
+        cluster.node(0)?.ensure_accepts(&root).await?;
+        scenario.log("unsealed with the decrypted shares");
 
         let admin = user(Some(&root));
         let new = rekey(&admin, &keys, &holders, &list)?;
@@ -159,46 +159,46 @@ fn shares_and_tokens_under_pgp_keys() {
         cluster.node(0)?.unseal(&new.shares[..2]).await?;
         cluster.keys = Some(new.clone());
         cluster.wait_active().await?;
-        by_http(&cluster, &new, &holders).await
+        check_over_http(&cluster, &new, &holders).await
     });
 }
 
 /// Rekeys through the CLI, with a backup.
-fn rekey(admin: &User<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Outcome<Keys> {
-    let none = admin.code(&["operator", "rekey", "-backup-retrieve"])?;
+fn rekey(admin: &CliUser<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Outcome<Keys> {
+    let none = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
     ensure(none == Some(2), || format!("no backup yet: {none:?}"))?;
-    let begun = [
+    let started = [
         "operator", "rekey", "-init", "-n", "3", "-t", "2", list, "-backup",
     ];
-    let begun = admin.good(&[&begun[..], &["-format=json"]].concat())?;
-    let begun: Value = serde_json::from_str(&begun).map_err(text)?;
+    let started = admin.run_ok(&[&started[..], &["-format=json"]].concat())?;
+    let started: Value = serde_json::from_str(&started).map_err(text)?;
     let fingerprints: Vec<String> = holders.iter().map(Holder::fingerprint).collect();
     ensure(
-        begun["pgp_fingerprints"] == json!(fingerprints) && begun["backup"] == true,
-        || begun.to_string(),
+        started["pgp_fingerprints"] == json!(fingerprints) && started["backup"] == true,
+        || started.to_string(),
     )?;
-    let mut answer = Value::Null;
+    let mut response = Value::Null;
     for share in keys.quorum() {
-        let none = admin.code(&["operator", "rekey", "-backup-retrieve"])?;
+        let none = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
         ensure(none == Some(2), || {
             format!("a backup exists before the rekey completed: {none:?}")
         })?;
-        let given = ["operator", "rekey", "-format=json", "-"];
-        let given = admin.good_with(&given, &hex::encode(share))?;
-        answer = serde_json::from_str(&given).map_err(text)?;
+        let submitted = ["operator", "rekey", "-format=json", "-"];
+        let submitted = admin.run_ok_with_input(&submitted, &hex::encode(share))?;
+        response = serde_json::from_str(&submitted).map_err(text)?;
     }
-    let new = shares(holders, &answer["keys_base64"])?;
-    let kept = admin.good(&["operator", "rekey", "-backup-retrieve", "-format=json"])?;
-    let kept: Value = serde_json::from_str(&kept).map_err(text)?;
-    ensure(kept["nonce"] == begun["nonce"], || kept.to_string())?;
+    let new = shares(holders, &response["keys_base64"])?;
+    let backup = admin.run_ok(&["operator", "rekey", "-backup-retrieve", "-format=json"])?;
+    let backup: Value = serde_json::from_str(&backup).map_err(text)?;
+    ensure(backup["nonce"] == started["nonce"], || backup.to_string())?;
     for (index, fingerprint) in fingerprints.iter().enumerate() {
-        let kept = &kept["keys_base64"][fingerprint];
-        ensure(*kept == json!([answer["keys_base64"][index]]), || {
-            format!("{fingerprint}: {kept}")
+        let backup = &backup["keys_base64"][fingerprint];
+        ensure(*backup == json!([response["keys_base64"][index]]), || {
+            format!("{fingerprint}: {backup}")
         })?;
     }
-    admin.good(&["operator", "rekey", "-backup-delete"])?;
-    let none = admin.code(&["operator", "rekey", "-backup-retrieve"])?;
+    admin.run_ok(&["operator", "rekey", "-backup-delete"])?;
+    let none = admin.exit_code(&["operator", "rekey", "-backup-retrieve"])?;
     ensure(none == Some(2), || format!("deleted: {none:?}"))?;
     Ok(Keys {
         shares: new,
@@ -207,9 +207,9 @@ fn rekey(admin: &User<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Outco
 }
 
 /// Checks invalid requests, a verified rekey and root token generation over HTTP.
-async fn by_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Outcome<()> {
-    let mut http = Http::to(cluster, 0, keys.root.expose()).await?;
-    let good = holders[0].base64();
+async fn check_over_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Outcome<()> {
+    let mut http = Http::connect(cluster, 0, keys.root.expose()).await?;
+    let valid_key = holders[0].base64();
     let split = |more: Value| {
         let mut body = json!({"secret_shares": 1, "secret_threshold": 1});
         if let (Value::Object(body), Value::Object(more)) = (&mut body, more) {
@@ -218,14 +218,14 @@ async fn by_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Ou
         body.to_string()
     };
     for bad in [
-        json!({"pgp_keys": [good, good]}),
+        json!({"pgp_keys": [valid_key, valid_key]}),
         json!({"pgp_keys": ["not base64!"]}),
         json!({"pgp_keys": [STANDARD.encode("garbage")]}),
         json!({"pgp_keys": [STANDARD.encode(vec![0x99; 40_000])]}),
         json!({"backup": true}),
     ] {
         let body = split(bad);
-        http.ask("PUT", "sys/rotate/root/init", &body)
+        http.request("PUT", "sys/rotate/root/init", &body)
             .await?
             .must_be(400)?;
     }
@@ -234,56 +234,57 @@ async fn by_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Ou
         "sys/rotate/root/backup",
         "sys/rotate/recovery/backup",
     ] {
-        http.ask("GET", path, "").await?.must_be(404)?;
+        http.request("GET", path, "").await?.must_be(404)?;
     }
 
     let armored = String::from_utf8(holders[0].armored.clone()).map_err(text)?;
     let body = split(json!({"pgp_keys": [armored], "backup": true, "require_verification": true}));
-    let begun = http
-        .ask("PUT", "sys/rekey/init", &body)
+    let started = http
+        .request("PUT", "sys/rekey/init", &body)
         .await?
         .must_be(200)?;
-    let nonce = begun.text("/nonce")?;
-    let mut answer = Value::Null;
+    let nonce = started.text("/nonce")?;
+    let mut response = Value::Null;
     for share in keys.quorum() {
         let body = json!({"nonce": nonce, "key": hex::encode(share)}).to_string();
-        let given = http.ask("PUT", "sys/rekey/update", &body).await?;
-        answer = given.must_be(200)?.json();
+        let submitted = http.request("PUT", "sys/rekey/update", &body).await?;
+        response = submitted.must_be(200)?.json();
     }
     ensure(
-        answer["pgp_fingerprints"] == json!([holders[0].fingerprint()]) && answer["backup"] == true,
-        || answer.to_string(),
+        response["pgp_fingerprints"] == json!([holders[0].fingerprint()])
+            && response["backup"] == true,
+        || response.to_string(),
     )?;
     // The new shares are not verified yet, so there is no backup.
-    http.ask("GET", "sys/rekey/backup", "")
+    http.request("GET", "sys/rekey/backup", "")
         .await?
         .must_be(404)?;
-    let new = holders[0].share(&answer["keys_base64"][0])?;
-    let body = json!({"nonce": answer["verification_nonce"], "key": hex::encode(&new)});
-    let proven = http
-        .ask("PUT", "sys/rekey/verify", &body.to_string())
+    let new = holders[0].share(&response["keys_base64"][0])?;
+    let body = json!({"nonce": response["verification_nonce"], "key": hex::encode(&new)});
+    let verified = http
+        .request("PUT", "sys/rekey/verify", &body.to_string())
         .await?;
-    ensure(proven.must_be(200)?.json()["complete"] == true, || {
+    ensure(verified.must_be(200)?.json()["complete"] == true, || {
         "verification did not complete".into()
     })?;
-    let kept = http
-        .ask("GET", "sys/rotate/root/backup", "")
+    let backup = http
+        .request("GET", "sys/rotate/root/backup", "")
         .await?
         .must_be(200)?
         .json();
     let fingerprint = holders[0].fingerprint();
     ensure(
-        kept["data"]["keys"][&fingerprint] == answer["keys"]
-            && kept["data"]["keys_base64"][&fingerprint] == answer["keys_base64"],
-        || kept.to_string(),
+        backup["data"]["keys"][&fingerprint] == response["keys"]
+            && backup["data"]["keys_base64"][&fingerprint] == response["keys_base64"],
+        || backup.to_string(),
     )?;
-    http.ask("DELETE", "sys/rekey/backup", "")
+    http.request("DELETE", "sys/rekey/backup", "")
         .await?
         .must_be(204)?;
-    http.ask("DELETE", "sys/rekey/backup", "")
+    http.request("DELETE", "sys/rekey/backup", "")
         .await?
         .must_be(204)?;
-    http.ask("GET", "sys/rekey/backup", "")
+    http.request("GET", "sys/rekey/backup", "")
         .await?
         .must_be(404)?;
 
@@ -291,20 +292,26 @@ async fn by_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Ou
     let attempt = "sys/generate-root/attempt";
     for bad in [
         json!({"pgp_key": "garbage"}),
-        json!({"pgp_key": good, "otp": otp}),
+        json!({"pgp_key": valid_key, "otp": otp}),
     ] {
-        http.ask("PUT", attempt, &bad.to_string())
+        http.request("PUT", attempt, &bad.to_string())
             .await?
             .must_be(400)?;
     }
-    let body = json!({"pgp_key": good}).to_string();
-    let begun = http.ask("PUT", attempt, &body).await?.must_be(200)?.json();
+    let body = json!({"pgp_key": valid_key}).to_string();
+    let started = http
+        .request("PUT", attempt, &body)
+        .await?
+        .must_be(200)?
+        .json();
     ensure(
-        begun["pgp_fingerprint"] == fingerprint && begun["otp"] == "",
-        || begun.to_string(),
+        started["pgp_fingerprint"] == fingerprint && started["otp"] == "",
+        || started.to_string(),
     )?;
-    let body = json!({"nonce": begun["nonce"], "key": hex::encode(&new)}).to_string();
-    let made = http.ask("PUT", "sys/generate-root/update", &body).await?;
-    let token = holders[0].token(&made.must_be(200)?.json()["encoded_token"])?;
-    cluster.node(0)?.accepts(&token).await
+    let body = json!({"nonce": started["nonce"], "key": hex::encode(&new)}).to_string();
+    let created = http
+        .request("PUT", "sys/generate-root/update", &body)
+        .await?;
+    let token = holders[0].token(&created.must_be(200)?.json()["encoded_token"])?;
+    cluster.node(0)?.ensure_accepts(&token).await
 }

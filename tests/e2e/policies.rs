@@ -6,7 +6,7 @@ use tenure_client::{CapabilitiesOf, Client, Code, Secret};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
 use crate::http_rows::Rows;
-use crate::{ensure, make, run, text, three, wish};
+use crate::{create_token, ensure, run, text, three_nodes, token_request};
 
 const READER: &str = r#"
 # Comments are fine.
@@ -15,22 +15,22 @@ path "sys/capabilities*" { capabilities = ["update"] }
 "#;
 
 /// Creates a token with this policy in addition to `default`.
-async fn holder(cluster: &ServerCluster, policy: &str) -> Outcome<(Secret, String)> {
+async fn token_with_policy(cluster: &ServerCluster, policy: &str) -> Outcome<(Secret, String)> {
     let request = CreateTokenRequest {
         policies: vec![policy.to_owned()],
-        ..wish("holder")
+        ..token_request("holder")
     };
-    make(&cluster.client()?, request).await
+    create_token(&cluster.client()?, request).await
 }
 
-async fn denied<T>(
-    what: &str,
+async fn ensure_denied<T>(
+    label: &str,
     call: impl Future<Output = Result<T, tenure_client::Error>>,
 ) -> Outcome<()> {
     match call.await {
         Err(error) if error.code() == Code::PermissionDenied => Ok(()),
-        Err(error) => Err(format!("{what}: {error}")),
-        Ok(_) => Err(format!("{what} is allowed")),
+        Err(error) => Err(format!("{label}: {error}")),
+        Ok(_) => Err(format!("{label} is allowed")),
     }
 }
 
@@ -38,17 +38,17 @@ async fn denied<T>(
 ///
 /// Fails if the cache of compiled policies ignores their revisions.
 #[test]
-fn a_change_acts_on_living_tokens_at_once_on_every_node() {
+fn policy_change_applies_immediately_on_every_node() {
     run(
-        "policies::policy_change_applies_immediately_on_every_node",
+        "policies::policy_change_applies_immediately",
         async |scenario| {
-            let cluster = three(scenario).await?;
-            let (token, _) = holder(&cluster, "reader").await?;
+            let cluster = three_nodes(scenario).await?;
+            let (token, _) = token_with_policy(&cluster, "reader").await?;
             for round in 0..6 {
                 let writer = cluster.root_at(round % 3)?;
                 writer.write_policy("reader", READER).await.map_err(text)?;
                 for node in &cluster.nodes {
-                    let read = node.client_of(&token).read_policy("reader").await;
+                    let read = node.client_with_token(&token).read_policy("reader").await;
                     let read = read.map_err(|error| format!("{}: {error}", node.name))?;
                     ensure(read == READER, || read)?;
                 }
@@ -61,8 +61,9 @@ fn a_change_acts_on_living_tokens_at_once_on_every_node() {
                     }
                 }
                 for node in &cluster.nodes {
-                    let what = format!("{}, round {round}", node.name);
-                    denied(&what, node.client_of(&token).read_policy("reader")).await?;
+                    let label = format!("{}, round {round}", node.name);
+                    ensure_denied(&label, node.client_with_token(&token).read_policy("reader"))
+                        .await?;
                 }
             }
             Ok(())
@@ -72,72 +73,76 @@ fn a_change_acts_on_living_tokens_at_once_on_every_node() {
 
 /// Checks what the `default` policy allows and denies.
 #[test]
-fn the_default_policy_is_about_the_token_itself() {
-    run("policies::default_policy_allows_only_self_management", async |scenario| {
-        let cluster = three(scenario).await?;
-        let (token, accessor) = holder(&cluster, "default").await?;
-        let (other, _) = make(&cluster.client()?, wish("other")).await?;
-        let client = cluster.node(1)?.client_of(&token);
+fn default_policy_allows_only_self_management() {
+    run("policies::default_policy_allows_only", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
+        let (token, accessor) = token_with_policy(&cluster, "default").await?;
+        let (other, _) = create_token(&cluster.client()?, token_request("other")).await?;
+        let client = cluster.node(1)?.client_with_token(&token);
         client.lookup_self().await.map_err(text)?;
         client.renew_self(None).await.map_err(text)?;
-        denied("create", client.create_token(wish("child"))).await?;
-        denied("lookup", client.lookup_token(&other)).await?;
-        denied("lookup by accessor", client.lookup_accessor(&accessor)).await?;
-        denied("revoke", client.revoke_token(&other)).await?;
-        denied("write", client.write_policy("mine", READER)).await?;
-        denied("list", client.list_policies()).await?;
-        denied("members", client.cluster_status()).await?;
-        denied("step down", client.step_down()).await?;
+        ensure_denied("create", client.create_token(token_request("child"))).await?;
+        ensure_denied("lookup", client.lookup_token(&other)).await?;
+        ensure_denied("lookup by accessor", client.lookup_accessor(&accessor)).await?;
+        ensure_denied("revoke", client.revoke_token(&other)).await?;
+        ensure_denied("write", client.write_policy("mine", READER)).await?;
+        ensure_denied("list", client.list_policies()).await?;
+        ensure_denied("members", client.cluster_status()).await?;
+        ensure_denied("step down", client.step_down()).await?;
         let paths = ["auth/token/lookup-self", "auth/token/create", "sys/seal"];
-        let shown = client.capabilities(CapabilitiesOf::Caller, &paths).await;
-        let shown: Vec<_> = shown
+        let actual = client.capabilities(CapabilitiesOf::Caller, &paths).await;
+        let actual: Vec<_> = actual
             .map_err(text)?
             .into_iter()
             .map(|one| one.capabilities)
             .collect();
-        ensure(shown == [vec!["read"], vec!["deny"], vec!["deny"]], || {
-            format!("{shown:?}")
+        ensure(actual == [vec!["read"], vec!["deny"], vec!["deny"]], || {
+            format!("{actual:?}")
         })?;
         // The denied calls had no effect.
-        cluster.node(2)?.accepts(&other).await?;
+        cluster.node(2)?.ensure_accepts(&other).await?;
         client.revoke_self().await.map_err(text)?;
-        cluster.node(0)?.refuses(&token).await
+        cluster.node(0)?.ensure_rejects(&token).await
     });
 }
 
 /// Without `sudo` on `auth/token/create`, a child's policies are a subset of its parent's. With it,
 /// a child can have any policy except `root`.
 #[test]
-fn sudo_lifts_what_a_child_may_get_but_never_to_root() {
-    run("policies::sudo_allows_any_child_policy_except_root", async |scenario| {
-        let cluster = three(scenario).await?;
+fn sudo_allows_any_child_policy_except_root() {
+    run("policies::sudo_allows_any_child_policy", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.client()?;
-        let (token, _) = holder(&cluster, "maker").await?;
-        let client = cluster.node(1)?.client_of(&token);
-        let asks = |policy: &str| CreateTokenRequest {
+        let (token, _) = token_with_policy(&cluster, "maker").await?;
+        let client = cluster.node(1)?.client_with_token(&token);
+        let child_request = |policy: &str| CreateTokenRequest {
             policies: vec![policy.to_owned()],
-            ..wish("child")
+            ..token_request("child")
         };
-        let text_of = |capabilities: &str| {
+        let policy_text = |capabilities: &str| {
             format!(r#"path "auth/token/create" {{ capabilities = [{capabilities}] }}"#)
         };
-        root.write_policy("maker", &text_of(r#""update""#))
+        root.write_policy("maker", &policy_text(r#""update""#))
             .await
             .map_err(text)?;
-        make(&client, asks("maker")).await?;
-        denied("another policy", client.create_token(asks("other"))).await?;
-        root.write_policy("maker", &text_of(r#""update", "sudo""#))
+        create_token(&client, child_request("maker")).await?;
+        ensure_denied(
+            "another policy",
+            client.create_token(child_request("other")),
+        )
+        .await?;
+        root.write_policy("maker", &policy_text(r#""update", "sudo""#))
             .await
             .map_err(text)?;
-        make(&client, asks("other")).await?;
+        create_token(&client, child_request("other")).await?;
         for spelling in ["root", "ROOT", " Root "] {
-            denied(spelling, client.create_token(asks(spelling))).await?;
+            ensure_denied(spelling, client.create_token(child_request(spelling))).await?;
         }
         let orphan = CreateTokenRequest {
             no_parent: true,
-            ..asks("other")
+            ..child_request("other")
         };
-        make(&client, orphan).await?;
+        create_token(&client, orphan).await?;
         Ok(())
     });
 }
@@ -146,7 +151,7 @@ fn sudo_lifts_what_a_child_may_get_but_never_to_root() {
 #[test]
 fn parameters_of_a_typed_call_are_checked() {
     run("policies::parameters", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         let rule = r#"path "auth/token/create" {
             capabilities = ["update"]
             allowed_parameters = { "policies" = [], "display_name" = ["ci-*"] }
@@ -154,170 +159,191 @@ fn parameters_of_a_typed_call_are_checked() {
         }"#;
         let written = cluster.client()?.write_policy("ci", rule).await;
         written.map_err(text)?;
-        let (token, _) = holder(&cluster, "ci").await?;
-        let client = cluster.node(2)?.client_of(&token);
-        let asks = |name: &str, ttl| CreateTokenRequest {
+        let (token, _) = token_with_policy(&cluster, "ci").await?;
+        let client = cluster.node(2)?.client_with_token(&token);
+        let child_request = |name: &str, ttl| CreateTokenRequest {
             policies: vec!["ci".to_owned()],
             display_name: name.to_owned(),
             ttl,
             ..CreateTokenRequest::default()
         };
-        make(&client, asks("ci-job", None)).await?;
-        denied("no name", client.create_token(asks("", None))).await?;
-        denied("another name", client.create_token(asks("job", None))).await?;
+        create_token(&client, child_request("ci-job", None)).await?;
+        ensure_denied("no name", client.create_token(child_request("", None))).await?;
+        ensure_denied(
+            "another name",
+            client.create_token(child_request("job", None)),
+        )
+        .await?;
         let ttl = prost_types::Duration {
             seconds: 60,
             nanos: 0,
         };
-        denied("a ttl", client.create_token(asks("ci-job", Some(ttl)))).await
+        ensure_denied(
+            "a ttl",
+            client.create_token(child_request("ci-job", Some(ttl))),
+        )
+        .await
     });
 }
 
 /// Parameter constraints are checked against the HTTP client's original spelling, even when a
 /// standby translates and forwards the request.
 #[test]
-fn rules_judge_what_was_sent_through_every_node() {
-    run("policies::parameter_rules_see_the_original_request_on_every_node", async |scenario| {
-        let cluster = three(scenario).await?;
-        let root = cluster.client()?;
-        let (token, _) = holder(&cluster, "rule").await?;
-        let mut rows = Rows::of(&cluster, token.expose()).await?;
-        let create = "auth/token/create";
-        for (rule, path, body, passes) in [
-            (
-                r#"allowed_parameters = { "ttl" = ["8h"] }"#,
-                create,
-                r#"{"ttl":"8h"}"#,
-                true,
-            ),
-            (
-                r#"denied_parameters = { "ttl" = ["8h"] }"#,
-                create,
-                r#"{"ttl":"8h"}"#,
-                false,
-            ),
-            (
-                r#"denied_parameters = { "ttl" = ["8h"] }"#,
-                create,
-                r#"{"lease":"480m"}"#,
-                false,
-            ),
-            (
-                r#"allowed_parameters = { "period" = ["1d"] }"#,
-                create,
-                r#"{"period":"1d"}"#,
-                true,
-            ),
-            (
-                r#"denied_parameters = { "policies" = ["ops"] }"#,
-                create,
-                r#"{"policies":"ops"}"#,
-                false,
-            ),
-            (
-                r#"denied_parameters = { "lease" = [] }"#,
-                create,
-                r#"{"lease":"8h"}"#,
-                false,
-            ),
-            (
-                r#"allowed_parameters = { "num_uses" = ["3"] }"#,
-                create,
-                r#"{"num_uses":"3"}"#,
-                true,
-            ),
-            (
-                r#"allowed_parameters = { "increment" = ["30m"] }"#,
-                "auth/token/renew-self",
-                r#"{"increment":"30m"}"#,
-                true,
-            ),
-            (
-                r#"denied_parameters = { "period" = [] }"#,
-                "auth/token/roles/q",
-                r#"{"period":"1h"}"#,
-                false,
-            ),
-            (
-                r#"allowed_parameters = { "token_period" = ["1h"] }"#,
-                "auth/token/roles/q",
-                r#"{"token_period":"1h"}"#,
-                true,
-            ),
-            (
-                r#"denied_parameters = { "secret_shares" = [] }"#,
-                "sys/rotate/root/init",
-                r#"{"secret_shares":3,"secret_threshold":2}"#,
-                false,
-            ),
-        ] {
-            let text_of = format!(
-                r#"path "{path}" {{ capabilities = ["create", "update", "sudo"] {rule} }}"#
-            );
-            root.write_policy("rule", &text_of).await.map_err(text)?;
-            for _ in &cluster.nodes {
-                let answer = rows.send("POST", path, body).await?;
-                ensure((answer.status != 403) == passes, || {
-                    format!("{rule} {path} {body}: {answer:?}")
-                })?;
+fn parameter_rules_see_the_original_request_on_every_node() {
+    run(
+        "policies::parameter_rules_see_the_original",
+        async |scenario| {
+            let cluster = three_nodes(scenario).await?;
+            let root = cluster.client()?;
+            let (token, _) = token_with_policy(&cluster, "rule").await?;
+            let mut rows = Rows::connect(&cluster, token.expose()).await?;
+            let create = "auth/token/create";
+            for (rule, path, body, passes) in [
+                (
+                    r#"allowed_parameters = { "ttl" = ["8h"] }"#,
+                    create,
+                    r#"{"ttl":"8h"}"#,
+                    true,
+                ),
+                (
+                    r#"denied_parameters = { "ttl" = ["8h"] }"#,
+                    create,
+                    r#"{"ttl":"8h"}"#,
+                    false,
+                ),
+                (
+                    r#"denied_parameters = { "ttl" = ["8h"] }"#,
+                    create,
+                    r#"{"lease":"480m"}"#,
+                    false,
+                ),
+                (
+                    r#"allowed_parameters = { "period" = ["1d"] }"#,
+                    create,
+                    r#"{"period":"1d"}"#,
+                    true,
+                ),
+                (
+                    r#"denied_parameters = { "policies" = ["ops"] }"#,
+                    create,
+                    r#"{"policies":"ops"}"#,
+                    false,
+                ),
+                (
+                    r#"denied_parameters = { "lease" = [] }"#,
+                    create,
+                    r#"{"lease":"8h"}"#,
+                    false,
+                ),
+                (
+                    r#"allowed_parameters = { "num_uses" = ["3"] }"#,
+                    create,
+                    r#"{"num_uses":"3"}"#,
+                    true,
+                ),
+                (
+                    r#"allowed_parameters = { "increment" = ["30m"] }"#,
+                    "auth/token/renew-self",
+                    r#"{"increment":"30m"}"#,
+                    true,
+                ),
+                (
+                    r#"denied_parameters = { "period" = [] }"#,
+                    "auth/token/roles/q",
+                    r#"{"period":"1h"}"#,
+                    false,
+                ),
+                (
+                    r#"allowed_parameters = { "token_period" = ["1h"] }"#,
+                    "auth/token/roles/q",
+                    r#"{"token_period":"1h"}"#,
+                    true,
+                ),
+                (
+                    r#"denied_parameters = { "secret_shares" = [] }"#,
+                    "sys/rotate/root/init",
+                    r#"{"secret_shares":3,"secret_threshold":2}"#,
+                    false,
+                ),
+            ] {
+                let policy_text = format!(
+                    r#"path "{path}" {{ capabilities = ["create", "update", "sudo"] {rule} }}"#
+                );
+                root.write_policy("rule", &policy_text)
+                    .await
+                    .map_err(text)?;
+                for _ in &cluster.nodes {
+                    let response = rows.send("POST", path, body).await?;
+                    ensure((response.status != 403) == passes, || {
+                        format!("{rule} {path} {body}: {response:?}")
+                    })?;
+                }
             }
-        }
-        Ok(())
-    });
+            Ok(())
+        },
+    );
 }
 
 /// An invalid policy is rejected with a reason and changes nothing.
 #[test]
-fn policies_that_are_none_are_refused() {
-    run("policies::invalid_policies_are_rejected", async |scenario| {
-        let cluster = three(scenario).await?;
-        let root = cluster.root_at(1)?;
-        root.write_policy("good", READER).await.map_err(text)?;
-        let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
-        let large = "#".repeat(1 << 20);
-        let bad = [
-            ("", "POLICY_MALFORMED"),
-            ("path", "POLICY_MALFORMED"),
-            (r#"path "a" { capabilities = ["fly"] }"#, "POLICY_MALFORMED"),
-            (r#"path "a" { colour = "red" }"#, "POLICY_MALFORMED"),
-            (
-                r#"path "a+*" { capabilities = ["read"] }"#,
-                "POLICY_MALFORMED",
-            ),
-            (deep.as_str(), "POLICY_MALFORMED"),
-            (large.as_str(), "POLICY_MALFORMED"),
-        ];
-        for (policy, wanted) in bad {
-            refused(&root, "good", policy, wanted).await?;
-        }
-        let read = root.read_policy("good").await.map_err(text)?;
-        ensure(read == READER, || "a rejected policy was stored".to_owned())?;
-        for name in ["", "  ", "a\0b", "ｒｏｏｔ", &"x".repeat(1_000)] {
-            refused(&root, name, READER, "INVALID_ARGUMENT").await?;
-        }
-        for name in ["root", " ROOT "] {
-            refused(&root, name, READER, "POLICY_BUILT_IN").await?;
-        }
-        let deleted = root.delete_policy("default").await;
-        ensure(
-            deleted.is_err_and(|error| error.reason() == Some("POLICY_BUILT_IN")),
-            || "default was deleted".to_owned(),
-        )?;
-        let none = root.read_policy("none").await;
-        ensure(
-            none.is_err_and(|error| error.code() == Code::NotFound),
-            || "a policy that doesn't exist was read".to_owned(),
-        )?;
-        let names = root.list_policies().await.map_err(text)?;
-        ensure(names == ["default", "good", "root", "service"], || {
-            format!("{names:?}")
-        })
-    });
+fn invalid_policies_are_rejected() {
+    run(
+        "policies::invalid_policies_are_rejected",
+        async |scenario| {
+            let cluster = three_nodes(scenario).await?;
+            let root = cluster.root_at(1)?;
+            root.write_policy("good", READER).await.map_err(text)?;
+            let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
+            let large = "#".repeat(1 << 20);
+            let bad = [
+                ("", "POLICY_MALFORMED"),
+                ("path", "POLICY_MALFORMED"),
+                (r#"path "a" { capabilities = ["fly"] }"#, "POLICY_MALFORMED"),
+                (r#"path "a" { colour = "red" }"#, "POLICY_MALFORMED"),
+                (
+                    r#"path "a+*" { capabilities = ["read"] }"#,
+                    "POLICY_MALFORMED",
+                ),
+                (deep.as_str(), "POLICY_MALFORMED"),
+                (large.as_str(), "POLICY_MALFORMED"),
+            ];
+            for (policy, expected) in bad {
+                ensure_write_rejected(&root, "good", policy, expected).await?;
+            }
+            let read = root.read_policy("good").await.map_err(text)?;
+            ensure(read == READER, || "a rejected policy was stored".to_owned())?;
+            for name in ["", "  ", "a\0b", "ｒｏｏｔ", &"x".repeat(1_000)] {
+                ensure_write_rejected(&root, name, READER, "INVALID_ARGUMENT").await?;
+            }
+            for name in ["root", " ROOT "] {
+                ensure_write_rejected(&root, name, READER, "POLICY_BUILT_IN").await?;
+            }
+            let deleted = root.delete_policy("default").await;
+            ensure(
+                deleted.is_err_and(|error| error.reason() == Some("POLICY_BUILT_IN")),
+                || "default was deleted".to_owned(),
+            )?;
+            let none = root.read_policy("none").await;
+            ensure(
+                none.is_err_and(|error| error.code() == Code::NotFound),
+                || "a policy that doesn't exist was read".to_owned(),
+            )?;
+            let names = root.list_policies().await.map_err(text)?;
+            ensure(names == ["default", "good", "root", "service"], || {
+                format!("{names:?}")
+            })
+        },
+    );
 }
 
-async fn refused(root: &Client, name: &str, policy: &str, wanted: &str) -> Outcome<()> {
+async fn ensure_write_rejected(
+    root: &Client,
+    name: &str,
+    policy: &str,
+    expected: &str,
+) -> Outcome<()> {
     match root.write_policy(name, policy).await {
-        Err(error) if error.reason() == Some(wanted) => Ok(()),
+        Err(error) if error.reason() == Some(expected) => Ok(()),
         Err(error) => Err(format!("{name:?}: {error} ({:?})", error.reason())),
         Ok(_) => Err(format!("{name:?} was written")),
     }

@@ -6,20 +6,20 @@ use std::process::Output;
 use tenure_tests::Process;
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, ServerOptions, tenure_binary, until,
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 
 use crate::{ensure, run, run_with_input, text};
 
 /// A CLI user, with a server address, a home directory and optionally a token.
-pub struct User<'a> {
+pub struct CliUser<'a> {
     pub home: &'a Path,
     pub address: String,
     pub ca: Option<String>,
     pub token: Option<String>,
 }
 
-impl User<'_> {
+impl CliUser<'_> {
     fn run(&self, arguments: &[&str]) -> Outcome<Output> {
         self.run_with(arguments, "")
     }
@@ -40,158 +40,159 @@ impl User<'_> {
     }
 
     /// Runs a command that must succeed, and returns its output.
-    pub fn good(&self, arguments: &[&str]) -> Outcome<String> {
-        self.good_with(arguments, "")
+    pub fn run_ok(&self, arguments: &[&str]) -> Outcome<String> {
+        self.run_ok_with_input(arguments, "")
     }
 
-    pub fn good_with(&self, arguments: &[&str], input: &str) -> Outcome<String> {
+    pub fn run_ok_with_input(&self, arguments: &[&str], input: &str) -> Outcome<String> {
         let output = self.run_with(arguments, input)?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        let what = || format!("tenure {arguments:?}: {}\n{said}{complaint}", output.status);
-        ensure(output.status.success(), what)?;
-        Ok(said)
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let describe = || format!("tenure {arguments:?}: {}\n{stdout}{stderr}", output.status);
+        ensure(output.status.success(), describe)?;
+        Ok(stdout)
     }
 
-    pub fn code(&self, arguments: &[&str]) -> Outcome<Option<i32>> {
+    pub fn exit_code(&self, arguments: &[&str]) -> Outcome<Option<i32>> {
         Ok(self.run(arguments)?.status.code())
     }
 }
 
 /// Starts a dev server, then creates, renews and revokes a token with the CLI.
 #[test]
-fn a_development_server_and_its_user() {
-    run(
-        "program::dev_server_works_with_the_cli",
-        async |scenario| {
-            let home = scenario.dir().join("home");
-            std::fs::create_dir_all(&home).map_err(text)?;
-            let address = free_address();
-            let mut command = tenure_tests::command(tenure_binary()?);
-            command
-                .args(["server", "-dev", &format!("-dev-listen-address={address}")])
-                .env("HOME", &home);
-            let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
-            let user = User {
-                home: &home,
-                address: format!("http://{address}"),
-                ca: None,
-                token: None,
-            };
-            until("the development server is unsealed", SOON, async || {
-                if let Some(end) = server.exited() {
-                    return Ok(Err(format!("the server exited: {end}")));
+fn dev_server_works_with_the_cli() {
+    run("program::dev_server_works_with_the", async |scenario| {
+        let home = scenario.dir().join("home");
+        std::fs::create_dir_all(&home).map_err(text)?;
+        let address = free_address();
+        let mut command = tenure_tests::command(tenure_binary()?);
+        command
+            .args(["server", "-dev", &format!("-dev-listen-address={address}")])
+            .env("HOME", &home);
+        let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
+        let user = CliUser {
+            home: &home,
+            address: format!("http://{address}"),
+            ca: None,
+            token: None,
+        };
+        wait_until(
+            "the development server is unsealed",
+            WAIT_TIMEOUT,
+            async || {
+                if let Some(exit) = server.exited() {
+                    return Ok(Err(format!("the server exited: {exit}")));
                 }
-                match user.code(&["status"])? {
+                match user.exit_code(&["status"])? {
                     Some(0) => Ok(Ok(())),
                     code => Err(format!("status exits {code:?}")),
                 }
-            })
-            .await??;
-            until("its token is stored", SOON, async || {
-                user.good(&["token", "lookup"]).map(drop)
-            })
-            .await?;
-            let said = std::fs::read_to_string(server.stdout()).map_err(text)?;
-            ensure(
-                said.contains("Root token") && said.contains("TENURE_ADDR"),
-                || said,
-            )?;
+            },
+        )
+        .await??;
+        wait_until("its token is stored", WAIT_TIMEOUT, async || {
+            user.run_ok(&["token", "lookup"]).map(drop)
+        })
+        .await?;
+        let stdout = std::fs::read_to_string(server.stdout()).map_err(text)?;
+        ensure(
+            stdout.contains("Root token") && stdout.contains("TENURE_ADDR"),
+            || stdout,
+        )?;
 
-            // Follow the documentation, using the token in ~/.tenure-token.
-            let table = user.good(&["token", "create", "-ttl=10h", "-policy=default"])?;
-            ensure(
-                table.contains("token_duration") && table.contains("10h"),
-                || table.clone(),
-            )?;
-            for arguments in [
-                ["token", "create", "--ttl", "10h", "-format=json"],
-                ["token", "create", "-ttl", "36000", "-format=json"],
-            ] {
-                let json: serde_json::Value =
-                    serde_json::from_str(&user.good(&arguments)?).map_err(text)?;
-                ensure(json["auth"]["lease_duration"] == 36_000, || {
-                    format!("{json}")
-                })?;
-            }
-            let token = user.good(&["token", "create", "-ttl=1h", "-field=token"])?;
-            let holder = User {
-                token: Some(token.trim().to_owned()),
-                address: user.address.clone(),
-                ..user
-            };
-            let shown = holder.good(&["token", "lookup", "-format=yaml"])?;
-            ensure(shown.contains("display_name"), || shown.clone())?;
-            holder.good(&["token", "renew", "-increment=2h"])?;
-            let user = User {
-                home: &home,
-                token: None,
-                ca: None,
-                address: holder.address.clone(),
-            };
-            user.good_with(&["token", "revoke", "-"], &token)?;
-            ensure(holder.code(&["token", "lookup"])? == Some(2), || {
-                "a revoked token works".into()
+        // Follow the documentation, using the token in ~/.tenure-token.
+        let table = user.run_ok(&["token", "create", "-ttl=10h", "-policy=default"])?;
+        ensure(
+            table.contains("token_duration") && table.contains("10h"),
+            || table.clone(),
+        )?;
+        for arguments in [
+            ["token", "create", "--ttl", "10h", "-format=json"],
+            ["token", "create", "-ttl", "36000", "-format=json"],
+        ] {
+            let json: serde_json::Value =
+                serde_json::from_str(&user.run_ok(&arguments)?).map_err(text)?;
+            ensure(json["auth"]["lease_duration"] == 36_000, || {
+                format!("{json}")
             })?;
+        }
+        let token = user.run_ok(&["token", "create", "-ttl=1h", "-field=token"])?;
+        let holder = CliUser {
+            token: Some(token.trim().to_owned()),
+            address: user.address.clone(),
+            ..user
+        };
+        let output = holder.run_ok(&["token", "lookup", "-format=yaml"])?;
+        ensure(output.contains("display_name"), || output.clone())?;
+        holder.run_ok(&["token", "renew", "-increment=2h"])?;
+        let user = CliUser {
+            home: &home,
+            token: None,
+            ca: None,
+            address: holder.address.clone(),
+        };
+        user.run_ok_with_input(&["token", "revoke", "-"], &token)?;
+        ensure(holder.exit_code(&["token", "lookup"])? == Some(2), || {
+            "a revoked token works".into()
+        })?;
 
-            server.terminate();
-            let end = server.wait_exit(SOON)?;
-            ensure(end.success(), || {
-                format!("the dev server exited with {end}")
-            })?;
-            ensure(user.code(&["status"])? == Some(1), || {
-                "status without a server".into()
-            })
-        },
-    );
+        server.terminate();
+        let exit = server.wait_exit(WAIT_TIMEOUT)?;
+        ensure(exit.success(), || {
+            format!("the dev server exited with {exit}")
+        })?;
+        ensure(user.exit_code(&["status"])? == Some(1), || {
+            "status without a server".into()
+        })
+    });
 }
 
 /// Operates a cluster using only the CLI, and checks the exit codes of `status`.
 #[test]
-fn an_operator_at_work() {
-    run("program::cluster_can_be_operated_with_the_cli", async |scenario| {
+fn cluster_can_be_operated_with_the_cli() {
+    run("program::cluster_can_be_operated_with", async |scenario| {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
         let ca = scenario.dir().join("ca.pem");
         std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
-        let at = |index: usize, token: Option<&str>| -> Outcome<User<'_>> {
-            Ok(User {
+        let user_at = |index: usize, token: Option<&str>| -> Outcome<CliUser<'_>> {
+            Ok(CliUser {
                 home: scenario.dir(),
                 address: cluster.node(index)?.url(),
                 ca: Some(ca.display().to_string()),
                 token: token.map(str::to_owned),
             })
         };
-        ensure(at(0, None)?.code(&["status"])? == Some(2), || {
+        ensure(user_at(0, None)?.exit_code(&["status"])? == Some(2), || {
             "status before init".into()
         })?;
-        let made = at(0, None)?.good(&[
+        let initialized = user_at(0, None)?.run_ok(&[
             "operator",
             "init",
             "-key-shares=5",
             "-key-threshold=3",
             "-format=json",
         ])?;
-        let made: serde_json::Value = serde_json::from_str(&made).map_err(text)?;
-        let root = made["root_token"]
+        let initialized: serde_json::Value = serde_json::from_str(&initialized).map_err(text)?;
+        let root = initialized["root_token"]
             .as_str()
             .ok_or("no root token")?
             .to_owned();
-        let shares: Vec<String> = made["unseal_keys_b64"]
+        let shares: Vec<String> = initialized["unseal_keys_b64"]
             .as_array()
             .ok_or("no shares")?
             .iter()
             .filter_map(|share| share.as_str().map(str::to_owned))
             .collect();
         ensure(shares.len() == 5, || format!("{} shares", shares.len()))?;
-        ensure(at(0, None)?.code(&["status"])? == Some(2), || {
+        ensure(user_at(0, None)?.exit_code(&["status"])? == Some(2), || {
             "status while sealed".into()
         })?;
         for index in 0..3 {
             let node = cluster.node(index)?;
-            until(
+            wait_until(
                 "the node reports its unseal threshold",
-                SOON,
+                WAIT_TIMEOUT,
                 async || match node.status().await {
                     Ok(status) if status.threshold == 3 => Ok(()),
                     Ok(status) => Err(format!("{status:?}")),
@@ -200,58 +201,58 @@ fn an_operator_at_work() {
             )
             .await?;
             for share in &shares[..3] {
-                at(index, None)?.good_with(&["operator", "unseal", "-"], share)?;
+                user_at(index, None)?.run_ok_with_input(&["operator", "unseal", "-"], share)?;
             }
-            until("status exits 0", SOON, async || {
-                match at(index, None)?.code(&["status"])? {
+            wait_until("status exits 0", WAIT_TIMEOUT, async || {
+                match user_at(index, None)?.exit_code(&["status"])? {
                     Some(0) => Ok(()),
                     code => Err(format!("{code:?}")),
                 }
             })
             .await?;
         }
-        let admin = at(1, Some(&root))?;
-        until("three peers are listed", SOON, async || {
-            let peers = admin.good(&["operator", "raft", "list-peers", "-format=json"])?;
+        let admin = user_at(1, Some(&root))?;
+        wait_until("three peers are listed", WAIT_TIMEOUT, async || {
+            let peers = admin.run_ok(&["operator", "raft", "list-peers", "-format=json"])?;
             let count = (1..=3)
                 .filter(|n| peers.contains(&format!("node-{n}")))
                 .count();
             if count == 3 { Ok(()) } else { Err(peers) }
         })
         .await?;
-        let token = admin.good(&["token", "create", "-policy=default", "-field=token"])?;
-        let denied = at(2, Some(token.trim()))?.code(&["operator", "seal"])?;
+        let token = admin.run_ok(&["token", "create", "-policy=default", "-field=token"])?;
+        let denied = user_at(2, Some(token.trim()))?.exit_code(&["operator", "seal"])?;
         ensure(denied == Some(2), || {
             format!("seal without root: {denied:?}")
         })?;
-        until("it steps down", SOON, async || {
-            admin.good(&["operator", "step-down"]).map(drop)
+        wait_until("it steps down", WAIT_TIMEOUT, async || {
+            admin.run_ok(&["operator", "step-down"]).map(drop)
         })
         .await?;
-        at(2, Some(&root))?.good(&["operator", "seal"])?;
-        ensure(at(2, None)?.code(&["status"])? == Some(2), || {
+        user_at(2, Some(&root))?.run_ok(&["operator", "seal"])?;
+        ensure(user_at(2, None)?.exit_code(&["status"])? == Some(2), || {
             "status after seal".into()
         })?;
         // A local error exits with 1, and an error from the server with 2.
-        let nobody = User {
+        let unreachable = CliUser {
             address: format!("https://{}", free_address()),
-            ..at(0, None)?
+            ..user_at(0, None)?
         };
-        ensure(nobody.code(&["status"])? == Some(1), || {
+        ensure(unreachable.exit_code(&["status"])? == Some(1), || {
             "status of an unreachable server".into()
         })?;
-        let stranger = User {
+        let without_ca = CliUser {
             ca: None,
-            ..at(0, None)?
+            ..user_at(0, None)?
         };
-        ensure(stranger.code(&["status"])? == Some(1), || {
+        ensure(without_ca.exit_code(&["status"])? == Some(1), || {
             "status of an unknown issuer".into()
         })?;
-        let unknown = at(0, Some("hvs.unknown"))?.code(&["token", "lookup"])?;
+        let unknown = user_at(0, Some("hvs.unknown"))?.exit_code(&["token", "lookup"])?;
         ensure(unknown == Some(2), || {
             format!("lookup of an unknown token: {unknown:?}")
         })?;
-        ensure(admin.code(&["no-such-command"])? == Some(127), || {
+        ensure(admin.exit_code(&["no-such-command"])? == Some(127), || {
             "an unknown command".into()
         })?;
         for bad in [
@@ -261,11 +262,11 @@ fn an_operator_at_work() {
             vec!["server", "-config=/nonexistent/file.hcl"],
             vec!["server"],
         ] {
-            let code = admin.code(&bad)?;
+            let code = admin.exit_code(&bad)?;
             ensure(code == Some(1), || format!("{bad:?} exits {code:?}"))?;
         }
         for node in &mut cluster.nodes {
-            ensure(node.runs(), || format!("{} died", node.name))?;
+            ensure(node.is_running(), || format!("{} died", node.name))?;
         }
         Ok(())
     });

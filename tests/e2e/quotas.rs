@@ -8,17 +8,17 @@ use tenure_client::proto::{
     WriteTokenRoleRequest,
 };
 use tenure_client::{Client, Code};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 use tonic::Status;
 use tonic_types::StatusExt;
 
 use crate::http_client::Http;
 use crate::http_rows::Rows;
-use crate::{ALL, ensure, make, raw, run, seconds, text, three, wish};
+use crate::{ALL, create_token, ensure, raw, run, seconds, text, three_nodes, token_request};
 
 const LOOKUP: &str = "sys/policies/acl/default";
 /// A second local address.
-const ELSEWHERE: [u8; 4] = [127, 0, 0, 2];
+const OTHER_ADDRESS: [u8; 4] = [127, 0, 0, 2];
 
 fn limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
     RateLimit {
@@ -31,12 +31,12 @@ fn limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
 }
 
 /// Reads the limited path until a request is rejected, and returns how many succeeded.
-async fn served(http: &mut Http) -> Outcome<u32> {
+async fn count_until_limited(http: &mut Http) -> Outcome<u32> {
     for count in 0..100 {
-        match http.ask("GET", LOOKUP, "").await? {
-            answer if answer.status == 200 => {}
-            answer => {
-                answer.must_be(429)?;
+        match http.request("GET", LOOKUP, "").await? {
+            response if response.status == 200 => {}
+            response => {
+                response.must_be(429)?;
                 return Ok(count);
             }
         }
@@ -51,7 +51,7 @@ fn a_rate_limit_is_by_node_and_address() {
     run(
         "quotas::a_rate_limit_is_by_node_and_address",
         async |scenario| {
-            let cluster = three(scenario).await?;
+            let cluster = three_nodes(scenario).await?;
             let root = cluster.root();
             for (round, rate) in [3_u32, 5].into_iter().enumerate() {
                 let writer = cluster.root_at(round)?;
@@ -65,29 +65,32 @@ fn a_rate_limit_is_by_node_and_address() {
                 for index in ALL {
                     let reader = cluster.root_at(index)?;
                     // Reads are linearizable, so after this one the node has applied the change.
-                    let shown = reader.read_rate_limit("narrow").await.map_err(text)?;
-                    ensure(shown.rate == u64::from(rate), || format!("{shown:?}"))?;
-                    let mut http = Http::to(&cluster, index, root.expose()).await?;
-                    let count = served(&mut http).await?;
+                    let actual = reader.read_rate_limit("narrow").await.map_err(text)?;
+                    ensure(actual.rate == u64::from(rate), || format!("{actual:?}"))?;
+                    let mut http = Http::connect(&cluster, index, root.expose()).await?;
+                    let count = count_until_limited(&mut http).await?;
                     ensure(count == rate, || {
                         format!("node {index}: {count}, not {rate}")
                     })?;
                     // A new connection from the same address is the same client. The limit applies
                     // before its token is checked.
-                    let mut again = Http::to(&cluster, index, "made-up").await?;
-                    again.ask("GET", LOOKUP, "").await?.must_be(429)?;
-                    let mut other = Http::from(&cluster, ELSEWHERE, index, root.expose()).await?;
-                    let count = served(&mut other).await?;
+                    let mut again = Http::connect(&cluster, index, "made-up").await?;
+                    again.request("GET", LOOKUP, "").await?.must_be(429)?;
+                    let mut other =
+                        Http::connect_from(&cluster, OTHER_ADDRESS, index, root.expose()).await?;
+                    let count = count_until_limited(&mut other).await?;
                     ensure(count == rate, || format!("elsewhere at {index}: {count}"))?;
                     limited_over_grpc(&cluster, index).await?;
                     // Uncovered paths and always-exempt endpoints are not limited.
-                    http.ask("GET", "auth/token/lookup-self", "")
+                    http.request("GET", "auth/token/lookup-self", "")
                         .await?
                         .must_be(200)?;
-                    http.ask("GET", "sys/seal-status", "").await?.must_be(200)?;
+                    http.request("GET", "sys/seal-status", "")
+                        .await?
+                        .must_be(200)?;
                 }
             }
-            exempt_and_told(&cluster).await?;
+            check_exemptions_and_headers(&cluster).await?;
             for name in ["narrow", "wide", "told", "none"] {
                 let gone = cluster.root_at(2)?.delete_rate_limit(name).await;
                 gone.map_err(text)?;
@@ -109,22 +112,22 @@ async fn limited_over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()>
     // Field 1, "default".
     let message = b"\x0a\x07default".to_vec();
     let root = cluster.root();
-    let answer = raw::call(&channel, path, message, Some(root.expose())).await;
-    let refused: Status = answer.err().ok_or("served over gRPC")?;
-    let (reason, applied) = raw::details(&refused)?;
-    let after = refused.get_error_details().retry_info().cloned();
+    let result = raw::call(&channel, path, message, Some(root.expose())).await;
+    let error: Status = result.err().ok_or("served over gRPC")?;
+    let (reason, applied) = raw::details(&error)?;
+    let after = error.get_error_details().retry_info().cloned();
     let after = after.and_then(|info| info.retry_delay);
     ensure(
-        refused.code() == Code::ResourceExhausted
+        error.code() == Code::ResourceExhausted
             && reason == "RATE_LIMITED"
             && applied == "no"
             && after.is_some_and(|after| !after.is_zero() && after <= Duration::from_secs(600)),
-        || format!("{refused:?}"),
+        || format!("{error:?}"),
     )
 }
 
 /// Checks exempt paths and the rate limit response headers.
-async fn exempt_and_told(cluster: &ServerCluster) -> Outcome<()> {
+async fn check_exemptions_and_headers(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.client()?;
     root.write_quota_config(None, Some(true))
         .await
@@ -133,30 +136,30 @@ async fn exempt_and_told(cluster: &ServerCluster) -> Outcome<()> {
     root.write_rate_limit(limited).await.map_err(text)?;
     let reader = cluster.root_at(1)?;
     reader.read_quota_config().await.map_err(text)?;
-    let mut http = Http::to(cluster, 1, cluster.root().expose()).await?;
+    let mut http = Http::connect(cluster, 1, cluster.root().expose()).await?;
     for (status, left) in [(200, 1), (200, 0), (429, 0)] {
-        let answer = http
-            .ask("GET", "auth/token/lookup-self", "")
+        let response = http
+            .request("GET", "auth/token/lookup-self", "")
             .await?
             .must_be(status)?;
-        let head = answer.head.to_ascii_lowercase();
-        let told = head.contains("x-ratelimit-limit: 2")
+        let head = response.head.to_ascii_lowercase();
+        let has_headers = head.contains("x-ratelimit-limit: 2")
             && head.contains(&format!("x-ratelimit-remaining: {left}"))
             && head.contains("retry-after: ") == (status == 429);
-        ensure(told, || head)?;
+        ensure(has_headers, || head)?;
     }
     let exempt = Some(vec!["auth/token/lookup-self".to_owned()]);
     root.write_quota_config(exempt, Some(false))
         .await
         .map_err(text)?;
     reader.read_quota_config().await.map_err(text)?;
-    let answer = http
-        .ask("GET", "auth/token/lookup-self", "")
+    let response = http
+        .request("GET", "auth/token/lookup-self", "")
         .await?
         .must_be(200)?;
     ensure(
-        !answer.head.to_ascii_lowercase().contains("x-ratelimit"),
-        || format!("{answer:?}"),
+        !response.head.to_ascii_lowercase().contains("x-ratelimit"),
+        || format!("{response:?}"),
     )
 }
 
@@ -170,7 +173,7 @@ fn lease(path: &str) -> GrantLeaseRequest {
 
 /// Tries to grant `times` leases and returns how many succeeded. With `allow_errors`, any error is
 /// tolerated.
-async fn grants(client: Client, path: &str, times: usize, lost: bool) -> Outcome<u64> {
+async fn grant_many(client: Client, path: &str, times: usize, allow_errors: bool) -> Outcome<u64> {
     let mut served = 0;
     for _ in 0..times {
         match client.grant_lease(lease(path)).await {
@@ -180,14 +183,14 @@ async fn grants(client: Client, path: &str, times: usize, lost: bool) -> Outcome
                     error.to_string()
                 })?;
             }
-            Err(_) if lost => {}
+            Err(_) if allow_errors => {}
             Err(error) => return Err(error.to_string()),
         }
     }
     Ok(served)
 }
 
-async fn counted(root: &Client, name: &str) -> Outcome<()> {
+async fn wait_until_counted(root: &Client, name: &str) -> Outcome<()> {
     let done = || async {
         match root.read_lease_count(name).await {
             Ok(quota) if !quota.counting => Ok(()),
@@ -195,7 +198,7 @@ async fn counted(root: &Client, name: &str) -> Outcome<()> {
             Err(error) => Err(error.to_string()),
         }
     };
-    until("the quota has counted existing leases", SOON, done).await
+    wait_until("the quota has counted existing leases", WAIT_TIMEOUT, done).await
 }
 
 /// A lease count quota is never exceeded by races across three nodes. It counts existing leases,
@@ -205,19 +208,23 @@ fn a_lease_count_is_exact_over_all_nodes() {
     run(
         "quotas::a_lease_count_is_exact_over_all_nodes",
         async |scenario| {
-            let cluster = three(scenario).await?;
+            let cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
-            let (owner, _) = make(&root, wish("owner")).await?;
-            let client = |index: usize| cluster.node(index).map(|node| node.client_of(&owner));
-            let before = grants(client(0)?, "race/old", 7, false).await?;
+            let (owner, _) = create_token(&root, token_request("owner")).await?;
+            let client = |index: usize| {
+                cluster
+                    .node(index)
+                    .map(|node| node.client_with_token(&owner))
+            };
+            let before = grant_many(client(0)?, "race/old", 7, false).await?;
             ensure(before == 7, || format!("{before} of 7"))?;
             root.write_lease_count("race", "race", 40)
                 .await
                 .map_err(text)?;
-            counted(&root, "race").await?;
+            wait_until_counted(&root, "race").await?;
             let mut tasks = tokio::task::JoinSet::new();
             for task in 0..12 {
-                tasks.spawn(grants(client(task % 3)?, "race/new", 10, false));
+                tasks.spawn(grant_many(client(task % 3)?, "race/new", 10, false));
             }
             let mut served = 0;
             while let Some(task) = tasks.join_next().await {
@@ -228,19 +235,21 @@ fn a_lease_count_is_exact_over_all_nodes() {
             ensure(served == 33 && quota.count == 40 && listed == 40, || {
                 format!("{served} served, {listed} listed: {quota:?}")
             })?;
-            let beside = grants(client(1)?, "racer", 3, false).await?;
-            ensure(beside == 3, || format!("{beside} of 3 under a sibling path"))?;
+            let sibling = grant_many(client(1)?, "racer", 3, false).await?;
+            ensure(sibling == 3, || {
+                format!("{sibling} of 3 under a sibling path")
+            })?;
             // Revoked leases free capacity, at the latest when they are cleaned up.
             root.revoke_prefix("race/old").await.map_err(text)?;
-            let room = || async {
+            let freed = || async {
                 match root.read_lease_count("race").await {
                     Ok(quota) if quota.count == 33 => Ok(()),
                     Ok(quota) => Err(format!("{quota:?}")),
                     Err(error) => Err(error.to_string()),
                 }
             };
-            until("the revoked leases are released", SOON, room).await?;
-            let again = grants(client(2)?, "race/new", 10, false).await?;
+            wait_until("the revoked leases are released", WAIT_TIMEOUT, freed).await?;
+            let again = grant_many(client(2)?, "race/new", 10, false).await?;
             ensure(again == 7, || format!("{again}, not 7"))?;
             // Revoking the owner releases all its leases.
             cluster
@@ -255,7 +264,7 @@ fn a_lease_count_is_exact_over_all_nodes() {
                     Err(error) => Err(error.to_string()),
                 }
             };
-            until("all leases are released", SOON, empty).await
+            wait_until("all leases are released", WAIT_TIMEOUT, empty).await
         },
     );
 }
@@ -267,19 +276,19 @@ fn a_change_of_leader_loses_no_count() {
     run(
         "quotas::a_change_of_leader_loses_no_count",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
-            let (owner, _) = make(&root, wish("owner")).await?;
+            let (owner, _) = create_token(&root, token_request("owner")).await?;
             root.write_lease_count("fail", "fail", 60)
                 .await
                 .map_err(text)?;
-            counted(&root, "fail").await?;
+            wait_until_counted(&root, "fail").await?;
             let active = cluster.wait_active().await?;
             let mut tasks = tokio::task::JoinSet::new();
             for index in ALL.into_iter().filter(|index| *index != active) {
                 for _ in 0..3 {
-                    let client = cluster.node(index)?.client_of(&owner);
-                    tasks.spawn(grants(client, "fail/over", 30, true));
+                    let client = cluster.node(index)?.client_with_token(&owner);
+                    tasks.spawn(grant_many(client, "fail/over", 30, true));
                 }
             }
             let some = || async {
@@ -289,13 +298,13 @@ fn a_change_of_leader_loses_no_count() {
                     Err(error) => Err(error.to_string()),
                 }
             };
-            until("some are granted", SOON, some).await?;
+            wait_until("some are granted", WAIT_TIMEOUT, some).await?;
             cluster.node_mut(active)?.kill();
             let mut served = 0;
             while let Some(task) = tasks.join_next().await {
                 served += task.map_err(text)??;
             }
-            cluster.wait_active_but(&[active]).await?;
+            cluster.wait_active_except(&[active]).await?;
             let quota = root.read_lease_count("fail").await.map_err(text)?;
             let listed = root.count_leases("fail").await.map_err(text)?;
             ensure(
@@ -309,108 +318,113 @@ fn a_change_of_leader_loses_no_count() {
 /// Covers lease counts by token, path and role, irrevocable leases, `revoke-force` and
 /// `sync=false`.
 #[test]
-fn leases_are_counted_by_who_holds_them() {
-    run(
-        "quotas::leases_are_counted_by_owner_path_and_role",
-        async |scenario| {
-            let cluster = three(scenario).await?;
-            let root = cluster.client()?;
-            let (many, accessor) = make(&root, wish("many")).await?;
-            let (few, _) = make(&root, wish("few")).await?;
-            let of = |index: usize, token| cluster.node(index).map(|node| node.client_of(token));
-            grants(of(0, &many)?, "top/a/x", 5, false).await?;
-            grants(of(1, &few)?, "top/b", 2, false).await?;
-            grants(of(2, &few)?, "topper", 1, false).await?;
-            let standby = cluster.root_at(1)?;
-            let by = |prefix, by| standby.count_leases_by(prefix, by);
-            let (count, groups) = by("", CountLeasesBy::Token).await.map_err(text)?;
-            let first = groups.first().ok_or("no groups")?;
-            ensure(
-                (count, first.count) == (8, 5)
-                    && first.key == accessor
-                    && first.name == "token-many",
-                || format!("{count} {groups:?}"),
-            )?;
-            let (count, groups) = by("top", CountLeasesBy::Path).await.map_err(text)?;
-            let shown: Vec<_> = groups
-                .iter()
-                .map(|one| (one.key.as_str(), one.count))
-                .collect();
-            ensure(count == 7 && shown == [("top/a", 5), ("top/b", 2)], || {
-                format!("{count} {shown:?}")
-            })?;
-            let role = WriteTokenRoleRequest {
-                name: "ci".to_owned(),
-                ..WriteTokenRoleRequest::default()
+fn leases_are_counted_by_owner_path_and_role() {
+    run("quotas::leases_are_counted_by_owner", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
+        let root = cluster.client()?;
+        let (many, accessor) = create_token(&root, token_request("many")).await?;
+        let (few, _) = create_token(&root, token_request("few")).await?;
+        let client_at = |index: usize, token| {
+            cluster
+                .node(index)
+                .map(|node| node.client_with_token(token))
+        };
+        grant_many(client_at(0, &many)?, "top/a/x", 5, false).await?;
+        grant_many(client_at(1, &few)?, "top/b", 2, false).await?;
+        grant_many(client_at(2, &few)?, "topper", 1, false).await?;
+        let standby = cluster.root_at(1)?;
+        let by = |prefix, by| standby.count_leases_by(prefix, by);
+        let (count, groups) = by("", CountLeasesBy::Token).await.map_err(text)?;
+        let first = groups.first().ok_or("no groups")?;
+        ensure(
+            (count, first.count) == (8, 5) && first.key == accessor && first.name == "token-many",
+            || format!("{count} {groups:?}"),
+        )?;
+        let (count, groups) = by("top", CountLeasesBy::Path).await.map_err(text)?;
+        let actual: Vec<_> = groups
+            .iter()
+            .map(|one| (one.key.as_str(), one.count))
+            .collect();
+        ensure(count == 7 && actual == [("top/a", 5), ("top/b", 2)], || {
+            format!("{count} {actual:?}")
+        })?;
+        let role = WriteTokenRoleRequest {
+            name: "ci".to_owned(),
+            ..WriteTokenRoleRequest::default()
+        };
+        root.write_token_role(role).await.map_err(text)?;
+        for kind in [TokenType::Service, TokenType::Batch] {
+            let role_request = CreateTokenRequest {
+                role: "ci".to_owned(),
+                r#type: kind.into(),
+                ..token_request("role")
             };
-            root.write_token_role(role).await.map_err(text)?;
-            for kind in [TokenType::Service, TokenType::Batch] {
-                let of_role = CreateTokenRequest {
-                    role: "ci".to_owned(),
-                    r#type: kind.into(),
-                    ..wish("role")
-                };
-                let (token, _) = make(&root, of_role).await?;
-                grants(cluster.node(1)?.client_of(&token), "roles", 1, false).await?;
-            }
-            let (count, groups) = by("roles", CountLeasesBy::Role).await.map_err(text)?;
-            let shown: Vec<_> = (groups.iter())
-                .map(|one| (one.key.as_str(), one.name.as_str(), one.count))
-                .collect();
-            ensure((count, &*shown) == (2, &[("ci", "", 2)]), || {
-                format!("{count} {shown:?}")
-            })?;
-            root.revoke_prefix("roles").await.map_err(text)?;
-            let mut rows = Rows::of(&cluster, cluster.root().expose()).await?;
-            rows.all(&[
-                (
-                    "GET",
-                    "sys/leases/count?by=role&prefix=auth",
-                    "",
-                    200,
-                    r#"{"data":{"lease_count":4,"counts":{"":3,"ci":1}}}"#,
-                ),
-                (
-                    "GET",
-                    "sys/leases/count?by=path",
-                    "",
-                    200,
-                    r#"{"data":{"lease_count":8,"counts":{"top":7,"topper":1}}}"#,
-                ),
-                ("GET", "sys/leases/count?by=colour", "", 400, ""),
-                (
-                    "GET",
-                    "sys/leases/count?type=irrevocable",
-                    "",
-                    200,
-                    r#"{"data":{"lease_count":0,"counts":{}}}"#,
-                ),
-                (
-                    "GET",
-                    "sys/leases?type=irrevocable&limit=none",
-                    "",
-                    200,
-                    r#"{"data":{"lease_count":0,"leases":[]}}"#,
-                ),
-                ("GET", "sys/leases?type=other", "", 400, ""),
-                ("GET", "sys/leases", "", 404, ""),
-                (
-                    "POST",
-                    "sys/leases/revoke-prefix/topper",
-                    r#"{"sync":false}"#,
-                    202,
-                    "",
-                ),
-                ("POST", "sys/leases/revoke-force/top/b", "", 204, ""),
-            ])
+            let (token, _) = create_token(&root, role_request).await?;
+            grant_many(
+                cluster.node(1)?.client_with_token(&token),
+                "roles",
+                1,
+                false,
+            )
             .await?;
-            let left = standby.count_leases("").await.map_err(text)?;
-            ensure(left == 5, || format!("{left} left"))?;
-            // Force needs sudo.
-            match of(2, &many)?.revoke_force("top").await {
-                Err(error) if error.code() == Code::PermissionDenied => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        },
-    );
+        }
+        let (count, groups) = by("roles", CountLeasesBy::Role).await.map_err(text)?;
+        let actual: Vec<_> = (groups.iter())
+            .map(|one| (one.key.as_str(), one.name.as_str(), one.count))
+            .collect();
+        ensure((count, &*actual) == (2, &[("ci", "", 2)]), || {
+            format!("{count} {actual:?}")
+        })?;
+        root.revoke_prefix("roles").await.map_err(text)?;
+        let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
+        rows.check_all(&[
+            (
+                "GET",
+                "sys/leases/count?by=role&prefix=auth",
+                "",
+                200,
+                r#"{"data":{"lease_count":4,"counts":{"":3,"ci":1}}}"#,
+            ),
+            (
+                "GET",
+                "sys/leases/count?by=path",
+                "",
+                200,
+                r#"{"data":{"lease_count":8,"counts":{"top":7,"topper":1}}}"#,
+            ),
+            ("GET", "sys/leases/count?by=colour", "", 400, ""),
+            (
+                "GET",
+                "sys/leases/count?type=irrevocable",
+                "",
+                200,
+                r#"{"data":{"lease_count":0,"counts":{}}}"#,
+            ),
+            (
+                "GET",
+                "sys/leases?type=irrevocable&limit=none",
+                "",
+                200,
+                r#"{"data":{"lease_count":0,"leases":[]}}"#,
+            ),
+            ("GET", "sys/leases?type=other", "", 400, ""),
+            ("GET", "sys/leases", "", 404, ""),
+            (
+                "POST",
+                "sys/leases/revoke-prefix/topper",
+                r#"{"sync":false}"#,
+                202,
+                "",
+            ),
+            ("POST", "sys/leases/revoke-force/top/b", "", 204, ""),
+        ])
+        .await?;
+        let left = standby.count_leases("").await.map_err(text)?;
+        ensure(left == 5, || format!("{left} left"))?;
+        // Force needs sudo.
+        match client_at(2, &many)?.revoke_force("top").await {
+            Err(error) if error.code() == Code::PermissionDenied => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
 }

@@ -7,18 +7,20 @@ use std::time::{Duration, Instant};
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Secret};
 use tenure_tests::scale;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, refused_token, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, WAIT_TIMEOUT, is_invalid_token, wait_until,
+};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::{ensure, make, run, text, three, wish};
+use crate::{create_token, ensure, run, text, three_nodes, token_request};
 
 const CLIENTS: usize = 16;
 const RENEWERS: usize = 256;
 /// The use limit in the failover test, high enough for many uses before and after the kill.
 const FAILOVER_USES: u32 = 300;
 /// The delay before a client retries a failed call.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Sixteen clients race to use a token with N uses through all nodes. Exactly N calls succeed.
 ///
@@ -26,22 +28,22 @@ const AGAIN: Duration = Duration::from_millis(20);
 #[test]
 fn uses_are_counted_over_all_nodes() {
     run("races::uses_are_counted_over_all_nodes", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         for uses in [1, 7, 40].repeat(scale()) {
             let request = CreateTokenRequest {
                 num_uses: Some(uses),
-                ..wish("limited")
+                ..token_request("limited")
             };
-            let (token, _) = make(&cluster.client()?, request).await?;
+            let (token, _) = create_token(&cluster.client()?, request).await?;
             let used = race(&cluster, &token).await?;
-            scenario.say(format!(
+            scenario.log(format!(
                 "{uses} uses: {used} of {CLIENTS} clients' calls succeeded"
             ));
             ensure(used == uses, || {
                 format!("a token of {uses} uses was used {used} times")
             })?;
             for node in &cluster.nodes {
-                node.refuses(&token).await?;
+                node.ensure_rejects(&token).await?;
             }
         }
         Ok(())
@@ -53,7 +55,9 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
     let barrier = Arc::new(Barrier::new(CLIENTS));
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
-        let client = cluster.node(number % cluster.nodes.len())?.client_of(token);
+        let client = cluster
+            .node(number % cluster.nodes.len())?
+            .client_with_token(token);
         let barrier = Arc::clone(&barrier);
         clients.spawn(async move {
             barrier.wait().await;
@@ -61,7 +65,7 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
             loop {
                 match client.lookup_self().await {
                     Ok(_) => used += 1,
-                    Err(error) if refused_token(&error) => return Ok(used),
+                    Err(error) if is_invalid_token(&error) => return Ok(used),
                     Err(error) => return Err(format!("client {number}: {error}")),
                 }
             }
@@ -81,16 +85,16 @@ fn uses_are_counted_across_a_killed_leader() {
     run(
         "races::uses_are_counted_across_a_killed_leader",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             for round in 0..2 * scale() {
                 let request = CreateTokenRequest {
                     num_uses: Some(FAILOVER_USES),
-                    ..wish("limited")
+                    ..token_request("limited")
                 };
-                let (token, _) = make(&cluster.client()?, request).await?;
+                let (token, _) = create_token(&cluster.client()?, request).await?;
                 let killed = killed_race(&mut cluster, &token).await?;
-                scenario.say(format!("round {round}: {killed:?}"));
-                let Killed {
+                scenario.log(format!("round {round}: {killed:?}"));
+                let FailoverRace {
                     before,
                     served,
                     unanswered,
@@ -107,9 +111,9 @@ fn uses_are_counted_across_a_killed_leader() {
                 })?;
                 cluster.restart(victim).await?;
                 cluster.unseal(victim).await?;
-                cluster.wait_complete().await?;
+                cluster.wait_converged().await?;
                 for node in &cluster.nodes {
-                    node.refuses(&token).await?;
+                    node.ensure_rejects(&token).await?;
                 }
             }
             Ok(())
@@ -119,7 +123,7 @@ fn uses_are_counted_across_a_killed_leader() {
 
 /// The outcome of a race during which the active node was killed.
 #[derive(Debug)]
-struct Killed {
+struct FailoverRace {
     /// Calls that were served before the kill.
     before: u32,
     /// Total number of calls served.
@@ -132,7 +136,7 @@ struct Killed {
 
 /// Clients on all nodes use the token until it is rejected. The active node is killed after a
 /// quarter of the uses.
-async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<Killed> {
+async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<FailoverRace> {
     let victim = cluster.wait_active().await?;
     let (served, unanswered) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
     let mut clients = JoinSet::new();
@@ -141,13 +145,13 @@ async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<Kil
         let order: Vec<usize> = (0..3).map(|step| (number + step) % 3).collect();
         let mut single = Vec::new();
         for index in order {
-            let client = cluster.node(index)?.client_of(token);
+            let client = cluster.node(index)?.client_with_token(token);
             single.push(client.with_retry_window(Duration::ZERO));
         }
         let counters = (Arc::clone(&served), Arc::clone(&unanswered));
         clients.spawn(use_up(single, counters));
     }
-    until("a quarter of the uses is gone", SOON, async || {
+    wait_until("a quarter of the uses is gone", WAIT_TIMEOUT, async || {
         let served = served.load(Ordering::SeqCst);
         ensure(served >= FAILOVER_USES / 4, || format!("{served} served"))
     })
@@ -157,7 +161,7 @@ async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<Kil
     while let Some(client) = clients.join_next().await {
         client.map_err(text)??;
     }
-    Ok(Killed {
+    Ok(FailoverRace {
         before,
         served: served.load(Ordering::SeqCst),
         unanswered: unanswered.load(Ordering::SeqCst),
@@ -168,21 +172,23 @@ async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<Kil
 /// Uses the token until it is rejected, switching nodes on failure. Counts served and failed calls.
 async fn use_up(nodes: Vec<Client>, counters: (Arc<AtomicU32>, Arc<AtomicU32>)) -> Outcome<()> {
     let (served, unanswered) = counters;
-    let end = Instant::now() + SOON;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     for client in nodes.iter().cycle() {
         loop {
             match client.lookup_self().await {
                 Ok(_) if served.fetch_add(1, Ordering::SeqCst) < FAILOVER_USES => {}
                 Ok(_) => return Ok(()),
-                Err(error) if refused_token(&error) => return Ok(()),
-                Err(error) if Instant::now() >= end => return Err(format!("calls keep failing: {error}")),
+                Err(error) if is_invalid_token(&error) => return Ok(()),
+                Err(error) if Instant::now() >= deadline => {
+                    return Err(format!("calls keep failing: {error}"));
+                }
                 Err(_) => {
                     unanswered.fetch_add(1, Ordering::SeqCst);
                     break;
                 }
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     Err("no nodes were given".to_owned())
 }
@@ -196,26 +202,26 @@ fn renewals_of_one_token_all_succeed() {
     run(
         "races::renewals_of_one_token_all_succeed",
         async |scenario| {
-            let cluster = three(scenario).await?;
-            let (token, _) = make(&cluster.client()?, wish("busy")).await?;
+            let cluster = three_nodes(scenario).await?;
+            let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
             let before = cluster.members().await?.term;
             let barrier = Arc::new(Barrier::new(RENEWERS));
             let mut clients = JoinSet::new();
             for number in 0..RENEWERS {
                 let client = cluster
                     .node(number % cluster.nodes.len())?
-                    .client_of(&token);
+                    .client_with_token(&token);
                 let barrier = Arc::clone(&barrier);
                 clients.spawn(async move {
                     barrier.wait().await;
                     client.renew_self(None).await.map_err(text)
                 });
             }
-            let began = Instant::now();
+            let started = Instant::now();
             while let Some(client) = clients.join_next().await {
                 client.map_err(text)??;
             }
-            scenario.say(format!("{RENEWERS} renewals took {:?}", began.elapsed()));
+            scenario.log(format!("{RENEWERS} renewals took {:?}", started.elapsed()));
             let after = cluster.members().await?.term;
             ensure(before == after, || {
                 format!("an election in term {before}: now {after}")
@@ -231,39 +237,41 @@ fn renewals_of_one_token_all_succeed() {
 #[test]
 fn no_child_survives_its_parent() {
     run("races::no_child_survives_its_parent", async |scenario| {
-        let cluster = three(scenario).await?;
-        let mut born = 0;
+        let cluster = three_nodes(scenario).await?;
+        let mut created = 0;
         for round in 0..12 * scale() {
-            let (parent, _) = make(&cluster.client()?, wish("parent")).await?;
-            let children = revoke_while_bearing(&cluster, &parent, round).await?;
-            born += children.len();
+            let (parent, _) = create_token(&cluster.client()?, token_request("parent")).await?;
+            let children = revoke_while_creating_children(&cluster, &parent, round).await?;
+            created += children.len();
             for child in &children {
                 for node in &cluster.nodes {
-                    node.refuses(child)
+                    node.ensure_rejects(child)
                         .await
-                        .map_err(|why| format!("round {round}: {why}"))?;
+                        .map_err(|reason| format!("round {round}: {reason}"))?;
                 }
             }
         }
-        scenario.say(format!("{born} children were created before the revocation, and none survived"));
-        ensure(born > 0, || {
+        scenario.log(format!(
+            "{created} children were created before the revocation, and none survived"
+        ));
+        ensure(created > 0, || {
             "no child was created, so the race tested nothing".into()
         })
     });
 }
 
-async fn revoke_while_bearing(
+async fn revoke_while_creating_children(
     cluster: &ServerCluster,
     parent: &Secret,
     round: usize,
 ) -> Outcome<Vec<Secret>> {
     let barrier = Arc::new(Barrier::new(CLIENTS));
-    let mut mothers = JoinSet::new();
+    let mut creators = JoinSet::new();
     for number in 0..CLIENTS - 1 {
         let client = cluster
             .node(number % cluster.nodes.len())?
-            .client_of(parent);
-        mothers.spawn(bear(client, Arc::clone(&barrier)));
+            .client_with_token(parent);
+        creators.spawn(create_children(client, Arc::clone(&barrier)));
     }
     let revoker = cluster.root_at(round % cluster.nodes.len())?;
     barrier.wait().await;
@@ -271,20 +279,20 @@ async fn revoke_while_bearing(
     tokio::time::sleep(Duration::from_millis(3 * (round as u64 % 12))).await;
     revoker.revoke_token(parent).await.map_err(text)?;
     let mut children = Vec::new();
-    while let Some(mother) = mothers.join_next().await {
-        children.extend(mother.map_err(text)??);
+    while let Some(creator) = creators.join_next().await {
+        children.extend(creator.map_err(text)??);
     }
     Ok(children)
 }
 
 /// Creates children until the parent is rejected.
-async fn bear(parent: Client, barrier: Arc<Barrier>) -> Outcome<Vec<Secret>> {
+async fn create_children(parent: Client, barrier: Arc<Barrier>) -> Outcome<Vec<Secret>> {
     barrier.wait().await;
     let mut children = Vec::new();
     for _ in 0..500 {
-        match parent.create_token(wish("child")).await {
+        match parent.create_token(token_request("child")).await {
             Ok(auth) => children.push(Secret::new(auth.client_token)),
-            Err(error) if refused_token(&error) => return Ok(children),
+            Err(error) if is_invalid_token(&error) => return Ok(children),
             Err(error) => return Err(format!("create a child: {error}")),
         }
     }
@@ -296,15 +304,15 @@ async fn bear(parent: Client, barrier: Arc<Barrier>) -> Outcome<Vec<Secret>> {
 #[test]
 fn unseal_and_seal_raced() {
     run("races::unseal_and_seal_raced", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let keys = cluster.keys()?.clone();
-        let (token, _) = make(&cluster.client()?, wish("kept")).await?;
+        let (token, _) = create_token(&cluster.client()?, token_request("kept")).await?;
         for round in 0..2 * scale() {
-            let mut hands = JoinSet::new();
+            let mut operators = JoinSet::new();
             for number in 0..9 {
                 let root = cluster.root_at(number % 3)?;
                 let shares = keys.shares.clone();
-                hands.spawn(async move {
+                operators.spawn(async move {
                     if number < 3 {
                         // Sealing the active node transfers leadership first. The result is
                         // irrelevant here.
@@ -315,13 +323,13 @@ fn unseal_and_seal_raced() {
                     }
                 });
             }
-            while !hands.is_empty() {
-                let actives = cluster.actives().await;
+            while !operators.is_empty() {
+                let actives = cluster.active_nodes().await;
                 // Nodes are polled one at a time, so confirm that both are really active.
                 if actives.len() > 1 {
-                    one_term(&cluster, &actives).await?;
+                    ensure_single_active(&cluster, &actives).await?;
                 }
-                while hands.try_join_next().is_some() {}
+                while operators.try_join_next().is_some() {}
             }
             for index in 0..3 {
                 let node = cluster.node(index)?;
@@ -329,7 +337,7 @@ fn unseal_and_seal_raced() {
                 node.unseal(keys.quorum()).await?;
             }
             cluster.wait_active().await?;
-            until("the token is known", SOON, async || {
+            wait_until("the token is known", WAIT_TIMEOUT, async || {
                 cluster
                     .client()?
                     .lookup_token(&token)
@@ -338,7 +346,7 @@ fn unseal_and_seal_raced() {
                     .map_err(text)
             })
             .await?;
-            scenario.say(format!("round {round} is over"));
+            scenario.log(format!("round {round} is over"));
         }
         Ok(())
     });
@@ -346,7 +354,7 @@ fn unseal_and_seal_raced() {
 
 /// Two nodes reported being active. A transfer between polls can explain that once, but not
 /// repeatedly.
-async fn one_term(cluster: &ServerCluster, actives: &[usize]) -> Outcome<()> {
+async fn ensure_single_active(cluster: &ServerCluster, actives: &[usize]) -> Outcome<()> {
     for _ in 0..20 {
         let mut still = 0;
         for index in actives {

@@ -11,9 +11,9 @@ use tonic_types::StatusExt;
 use crate::text;
 
 #[derive(Clone, Copy, Default)]
-struct Plain;
+struct BytesCodec;
 
-impl Codec for Plain {
+impl Codec for BytesCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -28,7 +28,7 @@ impl Codec for Plain {
     }
 }
 
-impl Encoder for Plain {
+impl Encoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -38,7 +38,7 @@ impl Encoder for Plain {
     }
 }
 
-impl Decoder for Plain {
+impl Decoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -64,8 +64,8 @@ pub async fn call(
     message: impl Into<Bytes>,
     token: Option<&str>,
 ) -> Result<Bytes, Status> {
-    let answer = call_with(channel, path, message, token, MetadataMap::new()).await?;
-    Ok(answer.into_inner())
+    let response = call_with(channel, path, message, token, MetadataMap::new()).await?;
+    Ok(response.into_inner())
 }
 
 /// Like [`call`], with extra request metadata. Also returns the response metadata.
@@ -92,14 +92,14 @@ pub async fn call_with(
     if path.as_str().ends_with("/Watch") {
         // A watch never finishes, so treat its first message as the response.
         let mut stream = client
-            .server_streaming(request, path, Plain)
+            .server_streaming(request, path, BytesCodec)
             .await?
             .into_inner();
         let first = stream.message().await?;
         let first = first.ok_or_else(|| Status::internal("the stream is empty"))?;
         return Ok(Response::new(first));
     }
-    client.unary(request, path, Plain).await
+    client.unary(request, path, BytesCodec).await
 }
 
 /// Returns an error's reason and whether it may have been applied. Every Tenure error carries both

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tenure_client::proto::GrantLeaseRequest;
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, ServerNode, ServerOptions, in_parallel, until,
+    Outcome, ServerCluster, ServerNode, ServerOptions, WAIT_TIMEOUT, in_parallel, wait_until,
 };
 
 use crate::http_client::Http;
@@ -34,8 +34,8 @@ fn a_node_that_becomes_active_reads_no_leases() {
                 let options = ServerOptions::new(nodes)?;
                 let mut cluster = ServerCluster::start(&dir, &logs, options).await?;
                 fill(&cluster).await?;
-                let rows = become_active(&mut cluster).await?;
-                scenario.say(format!("{nodes} nodes, {LEASES} leases: {rows} rows read"));
+                let rows = rows_read_on_activation(&mut cluster).await?;
+                scenario.log(format!("{nodes} nodes, {LEASES} leases: {rows} rows read"));
                 ensure(rows <= ROWS_MAX + LEASES as u64, || {
                     format!("{nodes} nodes: {rows} rows were read with {LEASES} leases")
                 })?;
@@ -51,13 +51,13 @@ fn a_node_that_becomes_active_reads_no_leases() {
 
 /// Kills the active node, and returns how many rows the next active node reads until it has cleaned
 /// up an expired lease.
-async fn become_active(cluster: &mut ServerCluster) -> Outcome<u64> {
+async fn rows_read_on_activation(cluster: &mut ServerCluster) -> Outcome<u64> {
     let active = cluster.wait_active().await?;
     let root = cluster.client()?;
     root.grant_lease(lease("due", 2)).await.map_err(text)?;
     let mut before = Vec::new();
     for node in &cluster.nodes {
-        before.push(shown(node, ROWS_READ).await?);
+        before.push(metric_value(node, ROWS_READ).await?);
     }
     cluster.node_mut(active)?.kill();
     let next = match cluster.nodes.len() {
@@ -67,13 +67,13 @@ async fn become_active(cluster: &mut ServerCluster) -> Outcome<u64> {
             before = vec![0];
             cluster.wait_active().await?
         }
-        _ => cluster.wait_active_but(&[active]).await?,
+        _ => cluster.wait_active_except(&[active]).await?,
     };
     let node = cluster.node(next)?;
-    until(
+    wait_until(
         "the expired lease is cleaned up",
-        SOON,
-        async || match shown(node, CLEARED).await? {
+        WAIT_TIMEOUT,
+        async || match metric_value(node, LEASES_CLEANED_UP).await? {
             0 => Err("not yet".to_owned()),
             _ => Ok(()),
         },
@@ -82,17 +82,17 @@ async fn become_active(cluster: &mut ServerCluster) -> Outcome<u64> {
     // The metrics update asynchronously.
     tokio::time::sleep(Duration::from_millis(200)).await;
     let before = before.get(next).copied().unwrap_or_default();
-    Ok(shown(node, ROWS_READ).await? - before)
+    Ok(metric_value(node, ROWS_READ).await? - before)
 }
 
 const ROWS_READ: &str = "tenure_state_rows_read_total";
-const CLEARED: &str = "tenure_expiration_lateness_seconds_count{kind=\"lease\"}";
+const LEASES_CLEANED_UP: &str = "tenure_expiration_lateness_seconds_count{kind=\"lease\"}";
 
 /// Returns the value of a node's metric, or 0 if it is not exported yet.
-pub(crate) async fn shown(node: &ServerNode, metric: &str) -> Outcome<u64> {
+pub(crate) async fn metric_value(node: &ServerNode, metric: &str) -> Outcome<u64> {
     let mut http = Http::plain(node.metrics, "").await?;
-    let answer = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
-    let lines = answer.body.lines();
+    let response = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
+    let lines = response.body.lines();
     let mut values = lines.filter_map(|line| line.strip_prefix(metric)?.trim().parse().ok());
     Ok(values.next().unwrap_or(0))
 }

@@ -20,10 +20,10 @@ pub async fn follow(cluster: &ServerCluster, page: &str) -> Outcome<BTreeMap<Str
 pub async fn follow_with(
     cluster: &ServerCluster,
     page: &str,
-    given: &[(&str, &str)],
+    predefined: &[(&str, &str)],
 ) -> Outcome<BTreeMap<String, String>> {
-    let (root, given) = (cluster.root(), given.iter().copied());
-    let mut known: BTreeMap<_, _> = (given.chain([("root", root.expose())]))
+    let (root, predefined) = (cluster.root(), predefined.iter().copied());
+    let mut variables: BTreeMap<_, _> = (predefined.chain([("root", root.expose())]))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
     let requests = page.split("```http\n").skip(1);
@@ -32,30 +32,33 @@ pub async fn follow_with(
         .collect();
     ensure(requests.len() > 10, || "the page has no requests".into())?;
     for (index, request) in requests.into_iter().enumerate() {
-        let (request, notes) = request.split_once("\n# ").unwrap_or((request, ""));
-        let request = known
+        let (request, directives) = request.split_once("\n# ").unwrap_or((request, ""));
+        let request = variables
             .iter()
             .fold(request.to_owned(), |text, (name, value)| {
                 text.replace(&format!("{{{{{name}}}}}"), value)
             });
         let (head, body) = request.split_once("\n\n").unwrap_or((&request, ""));
         let (line, headers) = head.trim().split_once('\n').unwrap_or((head.trim(), ""));
-        let (verb, target) = line.split_once(' ').ok_or("no request line")?;
+        let (method, target) = line.split_once(' ').ok_or("no request line")?;
         let headers: String = headers.lines().map(|line| format!("{line}\r\n")).collect();
-        let mut http = Http::to(cluster, index % cluster.nodes.len(), "").await?;
-        let answer = http.send(verb, target, &headers, body.trim()).await?;
-        let mut is_refused = false;
-        for note in notes.lines().map(|note| note.trim_start_matches("# ")) {
-            if let Some(status) = note.strip_prefix("refused: ") {
-                is_refused = answer.status.to_string() == status;
-            } else if let Some((name, place)) = note.split_once(" = ") {
-                let value = answer.text(&format!("/{}", place.replace('.', "/")))?;
-                known.insert(name.to_owned(), value);
+        let mut http = Http::connect(cluster, index % cluster.nodes.len(), "").await?;
+        let response = http.send(method, target, &headers, body.trim()).await?;
+        let mut failed_as_expected = false;
+        for directive in directives
+            .lines()
+            .map(|directive| directive.trim_start_matches("# "))
+        {
+            if let Some(status) = directive.strip_prefix("refused: ") {
+                failed_as_expected = response.status.to_string() == status;
+            } else if let Some((name, json_path)) = directive.split_once(" = ") {
+                let value = response.text(&format!("/{}", json_path.replace('.', "/")))?;
+                variables.insert(name.to_owned(), value);
             }
         }
-        ensure(is_refused || answer.status < 300, || {
-            format!("{line}: {answer:?}")
+        ensure(failed_as_expected || response.status < 300, || {
+            format!("{line}: {response:?}")
         })?;
     }
-    Ok(known)
+    Ok(variables)
 }

@@ -6,8 +6,8 @@ use tenure_client::Health;
 use tenure_client::proto::WatchRequest;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
-use crate::streams::granted;
-use crate::{ensure, make, run, text, three, wish};
+use crate::streams::grant_lease;
+use crate::{create_token, ensure, run, text, three_nodes, token_request};
 
 /// Runs `tenure operator raft recover` non-interactively on a node's data directory.
 fn recover(cluster: &ServerCluster, index: usize, flags: &[&str]) -> Outcome<Output> {
@@ -20,21 +20,22 @@ fn recover(cluster: &ServerCluster, index: usize, flags: &[&str]) -> Outcome<Out
         .map_err(text)
 }
 
-fn refused(output: &Output, why: &str) -> Outcome<()> {
-    let told = String::from_utf8_lossy(&output.stderr);
-    ensure(!output.status.success() && told.contains(why), || {
-        format!("{why:?} isn't in {told:?}, {}", output.status)
-    })
+fn ensure_fails_with(output: &Output, expected: &str) -> Outcome<()> {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure(
+        !output.status.success() && stderr.contains(expected),
+        || format!("{expected:?} isn't in {stderr:?}, {}", output.status),
+    )
 }
 
 /// Two of three nodes are lost permanently, and the third is recovered as the only member. It has
 /// every write that it replicated, accepts new ones, and lets the others join as new nodes.
 #[test]
-fn a_survivor_goes_on_alone() {
-    run("recover::survivor_recovers_as_the_only_member", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let (token, _) = make(&cluster.client()?, wish("kept")).await?;
-        cluster.wait_complete().await?;
+fn survivor_recovers_as_the_only_member() {
+    run("recover::survivor_recovers_as_the", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let (token, _) = create_token(&cluster.client()?, token_request("kept")).await?;
+        cluster.wait_converged().await?;
         let survivor = cluster.standby().await?;
         let lost: Vec<usize> = (0..3).filter(|index| *index != survivor).collect();
         let ids: Vec<u64> = {
@@ -43,8 +44,8 @@ fn a_survivor_goes_on_alone() {
         };
         // The survivor misses some writes that a watcher has seen.
         cluster.node_mut(survivor)?.kill();
-        let majority = cluster.client_of(&lost)?;
-        granted(&majority, "lost", 3600).await?;
+        let majority = cluster.client_for_nodes(&lost)?;
+        grant_lease(&majority, "lost", 3600).await?;
         let seen = majority
             .list_leases("", 0, "")
             .await
@@ -55,27 +56,29 @@ fn a_survivor_goes_on_alone() {
             std::fs::remove_dir_all(&cluster.node(*index)?.data).map_err(text)?;
         }
         cluster.restart(survivor).await?;
-        refused(&recover(&cluster, survivor, &["-yes"])?, "stop it first")?;
-        refused(
+        ensure_fails_with(&recover(&cluster, survivor, &["-yes"])?, "stop it first")?;
+        ensure_fails_with(
             &recover(&cluster, lost[0], &["-yes"])?,
             "no node of a cluster",
         )?;
         cluster.node_mut(survivor)?.kill();
-        refused(&recover(&cluster, survivor, &[])?, "nothing was changed")?;
+        ensure_fails_with(&recover(&cluster, survivor, &[])?, "nothing was changed")?;
         let done = recover(&cluster, survivor, &["-yes"])?;
-        let told = String::from_utf8_lossy(&done.stdout);
+        let stdout = String::from_utf8_lossy(&done.stdout);
         ensure(done.status.success(), || format!("{done:?}"))?;
         for fact in ["LOST", "Last write", &cluster.node(lost[0])?.name] {
-            ensure(told.contains(fact), || format!("{fact:?} isn't in {told}"))?;
+            ensure(stdout.contains(fact), || {
+                format!("{fact:?} isn't in {stdout}")
+            })?;
         }
-        refused(&recover(&cluster, survivor, &["-yes"])?, "only member")?;
+        ensure_fails_with(&recover(&cluster, survivor, &["-yes"])?, "only member")?;
 
         cluster.restart(survivor).await?;
         cluster.unseal(survivor).await?;
         let node = cluster.node(survivor)?;
         node.wait_health("tenure.active", Health::Serving).await?;
-        node.accepts(&token).await?;
-        let (after, _) = make(&cluster.root_at(survivor)?, wish("after")).await?;
+        node.ensure_accepts(&token).await?;
+        let (after, _) = create_token(&cluster.root_at(survivor)?, token_request("after")).await?;
         let mut resumed = cluster.root_at(survivor)?.watch(WatchRequest {
             start_revision: Some(seen + 1),
             ..WatchRequest::default()
@@ -85,15 +88,15 @@ fn a_survivor_goes_on_alone() {
             outcome.as_ref().is_err_and(|error| error.is_compacted()),
             || format!("the watch skipped the lost writes silently: {outcome:?}"),
         )?;
-        scenario.say("the survivor serves as the only member");
+        scenario.log("the survivor serves as the only member");
         for index in &lost {
             cluster.restart(*index).await?;
             cluster.unseal(*index).await?;
         }
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
         for node in &cluster.nodes {
-            node.accepts(&token).await?;
-            node.accepts(&after).await?;
+            node.ensure_accepts(&token).await?;
+            node.ensure_accepts(&after).await?;
         }
         // Node IDs are never reused, so that old votes cannot count.
         let members = cluster.members().await?.members;

@@ -47,7 +47,7 @@ fn a_generic_client_uses_reflection() {
             })?;
 
             let mut pool = DescriptorPool::new();
-            learn(&channel, &mut pool, "tenure.v1.TokenService").await?;
+            fetch_descriptors(&channel, &mut pool, "tenure.v1.TokenService").await?;
             let service = pool
                 .get_service_by_name("tenure.v1.TokenService")
                 .ok_or("no service")?;
@@ -64,28 +64,31 @@ fn a_generic_client_uses_reflection() {
             );
             let root = cluster.root();
             let path = format!("{TOKENS}CreateToken");
-            let answer = raw::call(
+            let result = raw::call(
                 &channel,
                 &path,
                 message.encode_to_vec(),
                 Some(root.expose()),
             )
             .await;
-            let made =
-                DynamicMessage::decode(create.output(), answer.map_err(text)?).map_err(text)?;
-            let auth = made.get_field_by_name("auth").ok_or("no auth")?;
+            let created =
+                DynamicMessage::decode(create.output(), result.map_err(text)?).map_err(text)?;
+            let auth = created.get_field_by_name("auth").ok_or("no auth")?;
             let auth = auth.as_message().ok_or("auth is not a message")?;
             let token = auth
                 .get_field_by_name("client_token")
                 .ok_or("no client_token")?;
-            let token = token.as_str().ok_or("client_token is not a string")?.to_owned();
+            let token = token
+                .as_str()
+                .ok_or("client_token is not a string")?
+                .to_owned();
 
             let lookup = method("LookupSelf")?;
             let path = format!("{TOKENS}LookupSelf");
-            let answer = raw::call(&channel, &path, Vec::new(), Some(&token))
+            let result = raw::call(&channel, &path, Vec::new(), Some(&token))
                 .await
                 .map_err(text)?;
-            let found = DynamicMessage::decode(lookup.output(), answer).map_err(text)?;
+            let found = DynamicMessage::decode(lookup.output(), result).map_err(text)?;
             let info = found.get_field_by_name("token").ok_or("no token")?;
             let info = info.as_message().ok_or("token is not a message")?;
             let name = info
@@ -107,10 +110,10 @@ async fn reflect(
         message_request: Some(request),
     };
     let mut client = ServerReflectionClient::new(channel.clone());
-    let answers = client
+    let responses = client
         .server_reflection_info(tokio_stream::once(request))
         .await;
-    let next = answers
+    let next = responses
         .map_err(text)?
         .into_inner()
         .message()
@@ -121,51 +124,58 @@ async fn reflect(
 
 /// Older tools use the v1alpha reflection service.
 #[test]
-fn reflection_speaks_v1alpha_too() {
+fn reflection_supports_v1alpha() {
     use tonic_reflection::pb::v1alpha::{
         ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
         server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
     };
-    run("reflection::reflection_supports_v1alpha", async |scenario| {
-        let cluster = start(scenario, ServerOptions::new(1)?).await?;
-        let mut client = ServerReflectionClient::new(raw::channel(&cluster, 0)?);
-        let request = ServerReflectionRequest {
-            host: String::new(),
-            message_request: Some(MessageRequest::FileContainingSymbol(
-                "tenure.v1.TokenService".to_owned(),
-            )),
-        };
-        let answers = client.server_reflection_info(tokio_stream::once(request));
-        let mut answers = answers.await.map_err(text)?.into_inner();
-        let answer = answers.message().await.map_err(text)?.ok_or("no response")?;
-        match answer.message_response {
-            Some(MessageResponse::FileDescriptorResponse(found)) => {
-                ensure(!found.file_descriptor_proto.is_empty(), || "no file".into())
+    run(
+        "reflection::reflection_supports_v1alpha",
+        async |scenario| {
+            let cluster = start(scenario, ServerOptions::new(1)?).await?;
+            let mut client = ServerReflectionClient::new(raw::channel(&cluster, 0)?);
+            let request = ServerReflectionRequest {
+                host: String::new(),
+                message_request: Some(MessageRequest::FileContainingSymbol(
+                    "tenure.v1.TokenService".to_owned(),
+                )),
+            };
+            let responses = client.server_reflection_info(tokio_stream::once(request));
+            let mut responses = responses.await.map_err(text)?.into_inner();
+            let response = responses
+                .message()
+                .await
+                .map_err(text)?
+                .ok_or("no response")?;
+            match response.message_response {
+                Some(MessageResponse::FileDescriptorResponse(found)) => {
+                    ensure(!found.file_descriptor_proto.is_empty(), || "no file".into())
+                }
+                other => Err(format!("{other:?}")),
             }
-            other => Err(format!("{other:?}")),
-        }
-    });
+        },
+    );
 }
 
 /// Fetches the file that defines a symbol, and all its imports.
-async fn learn(
+async fn fetch_descriptors(
     channel: &tonic::transport::Channel,
     pool: &mut DescriptorPool,
     symbol: &str,
 ) -> Outcome<()> {
-    let mut wanted = vec![MessageRequest::FileContainingSymbol(symbol.to_owned())];
+    let mut expected = vec![MessageRequest::FileContainingSymbol(symbol.to_owned())];
     let mut files: Vec<prost_types::FileDescriptorProto> = Vec::new();
-    while let Some(request) = wanted.pop() {
-        let answer = reflect(channel, request).await?;
-        let Some(MessageResponse::FileDescriptorResponse(found)) = answer.message_response else {
-            return Err(format!("reflection doesn't know {symbol}: {answer:?}"));
+    while let Some(request) = expected.pop() {
+        let response = reflect(channel, request).await?;
+        let Some(MessageResponse::FileDescriptorResponse(found)) = response.message_response else {
+            return Err(format!("reflection doesn't know {symbol}: {response:?}"));
         };
         for bytes in found.file_descriptor_proto {
             let file = prost_types::FileDescriptorProto::decode(bytes.as_slice()).map_err(text)?;
             if files.iter().any(|known| known.name == file.name) {
                 continue;
             }
-            wanted.extend(
+            expected.extend(
                 file.dependency
                     .iter()
                     .cloned()

@@ -6,7 +6,7 @@ use std::process::Output;
 use serde_json::{Value, json};
 use tenure_client::{Client, Secret, proto};
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, SOON, tenure_binary, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario};
 
 use crate::http_client::Http;
@@ -32,9 +32,9 @@ impl DevServer {
         command.arg(format!("-dev-root-token-id={ROOT}"));
         command.env("HOME", &home).env("TMPDIR", &home);
         let process = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
-        let http = until("secret/ is mounted", SOON, async || {
+        let http = wait_until("secret/ is mounted", WAIT_TIMEOUT, async || {
             let mut http = Http::plain(socket, ROOT).await?;
-            http.ask("GET", "sys/mounts/secret", "")
+            http.request("GET", "sys/mounts/secret", "")
                 .await?
                 .must_be(200)?;
             Ok::<_, String>(http)
@@ -56,16 +56,22 @@ impl DevServer {
     }
 
     /// Sends a request over HTTP, checks its status and returns its body.
-    async fn expect(&mut self, status: u16, verb: &str, path: &str, body: Value) -> Outcome<Value> {
+    async fn expect(
+        &mut self,
+        status: u16,
+        method: &str,
+        path: &str,
+        body: Value,
+    ) -> Outcome<Value> {
         let body = if body.is_null() {
             String::new()
         } else {
             body.to_string()
         };
-        let answer = self.http.ask(verb, path, &body).await?;
-        Ok(answer
+        let response = self.http.request(method, path, &body).await?;
+        Ok(response
             .must_be(status)
-            .map_err(|error| format!("{verb} {path}: {error}"))?
+            .map_err(|error| format!("{method} {path}: {error}"))?
             .json())
     }
 
@@ -203,7 +209,7 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
             equal(&json!(written.warnings), &json!([]))?;
         }
         let in_batch = json!({ "batch_input": [{ "plaintext": "YQ==", "nonce": "YQ==" }] });
-        for (verb, path, body, field) in [
+        for (method, path, body, field) in [
             (
                 "POST",
                 "auth/userpass/users/u",
@@ -243,7 +249,7 @@ fn unsupported_fields_are_rejected_and_change_nothing() {
             ),
         ] {
             contains(
-                server.expect(400, verb, path, body).await?,
+                server.expect(400, method, path, body).await?,
                 &format!("{field}: "),
             )?;
         }
@@ -264,7 +270,7 @@ fn ignored_fields_are_named_and_aliases_are_used() {
             server.cli(line)?;
         }
         let batch = json!({ "associated_data": "YQ==", "batch_input": [{ "plaintext": "", "contxt": "" }] });
-        for (verb, path, body, expected) in [
+        for (method, path, body, expected) in [
             (
                 "POST",
                 "auth/approle/role/r",
@@ -325,7 +331,7 @@ fn ignored_fields_are_named_and_aliases_are_used() {
                 .map(|rest| format!("these {rest}"))
                 .collect();
             equal(
-                &server.expect(200, verb, path, body).await?["warnings"],
+                &server.expect(200, method, path, body).await?["warnings"],
                 &json!(expected),
             )?;
         }
@@ -507,7 +513,7 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
         let mut server = DevServer::start(scenario).await?;
         server
             .grpc
-            .write_policy("service", crate::SERVICE)
+            .write_policy("service", crate::SERVICE_POLICY)
             .await
             .map_err(text)?;
         let token = server.cli("token create -policy=service -field=token")?.0;
@@ -523,12 +529,12 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
             server.cli_as(&token, 0, "lease count app")?.1,
             "own leases were counted",
         )?;
-        server.http.with(&token);
-        for (verb, path, done) in [
+        server.http.with_token(&token);
+        for (method, path, done) in [
             ("LIST", "sys/leases/lookup/app", "listed"),
             ("GET", "sys/leases/count", "counted"),
         ] {
-            let response = server.expect(200, verb, path, Value::Null).await?;
+            let response = server.expect(200, method, path, Value::Null).await?;
             contains(&response["warnings"], &format!("own leases were {done}"))?;
         }
 
@@ -546,7 +552,7 @@ fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
             )?;
         }
 
-        server.http.with(ROOT);
+        server.http.with_token(ROOT);
         server.expect(204, "POST", path, Value::Null).await?;
         let whole = server
             .grpc

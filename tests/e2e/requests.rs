@@ -8,11 +8,11 @@ use tenure_client::proto::{
 };
 use tenure_client::{Client, Code, Error};
 use tenure_tests::scale;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::{ensure, make, run, seconds, text, three, wish};
+use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
 
 const CLIENTS: usize = 12;
 /// Requests that every client sends, in the same order.
@@ -22,9 +22,9 @@ const REQUESTS: usize = 40;
 ///
 /// Fails if a missing idempotency record is left out of the read set.
 #[test]
-fn one_request_raced_acts_once() {
-    run("requests::concurrent_duplicates_are_applied_once", async |scenario| {
-        let cluster = three(scenario).await?;
+fn concurrent_duplicates_are_applied_once() {
+    run("requests::concurrent_duplicates_are", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
         for round in 0..3 * scale() {
             let clients = (0..CLIENTS).map(|number| cluster.root_at(number % 3));
             let storm = Storm::start(clients.collect::<Outcome<_>>()?, round);
@@ -37,30 +37,29 @@ fn one_request_raced_acts_once() {
 /// The active node is killed, and clients retry with the same IDs on other nodes. A request whose
 /// response was lost is not applied again.
 #[test]
-fn one_request_acts_once_across_a_killed_leader() {
-    run(
-        "requests::duplicates_are_applied_once_across_failover",
-        async |scenario| {
-            let mut cluster = three(scenario).await?;
-            for round in 0..2 * scale() {
-                let active = cluster.wait_active().await?;
-                let clients = (0..CLIENTS).map(|number| {
-                    let order = [number, number + 1, number + 2].map(|index| index % 3);
-                    let client = cluster.client_of(&order)?;
-                    Ok(client.with_deadline(SOON).with_retry_window(SOON))
-                });
-                let storm = Storm::start(clients.collect::<Outcome<_>>()?, round);
-                storm.wait_under_way().await?;
-                cluster.node_mut(active)?.kill();
-                storm.finish(&cluster).await?;
-                cluster.restart(active).await?;
-                cluster.unseal(active).await?;
-                cluster.wait_complete().await?;
-                scenario.say(format!("round {round}: node {active} was killed"));
-            }
-            Ok(())
-        },
-    );
+fn duplicates_are_applied_once_across_failover() {
+    run("requests::duplicates_are_applied_once", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        for round in 0..2 * scale() {
+            let active = cluster.wait_active().await?;
+            let clients = (0..CLIENTS).map(|number| {
+                let order = [number, number + 1, number + 2].map(|index| index % 3);
+                let client = cluster.client_for_nodes(&order)?;
+                Ok(client
+                    .with_deadline(WAIT_TIMEOUT)
+                    .with_retry_window(WAIT_TIMEOUT))
+            });
+            let storm = Storm::start(clients.collect::<Outcome<_>>()?, round);
+            storm.wait_in_progress().await?;
+            cluster.node_mut(active)?.kill();
+            storm.finish(&cluster).await?;
+            cluster.restart(active).await?;
+            cluster.unseal(active).await?;
+            cluster.wait_converged().await?;
+            scenario.log(format!("round {round}: node {active} was killed"));
+        }
+        Ok(())
+    });
 }
 
 /// Clients that send the same requests.
@@ -68,41 +67,41 @@ struct Storm {
     round: usize,
     clients: JoinSet<Outcome<Vec<String>>>,
     /// All clients reach this barrier after a quarter of their requests.
-    under_way: Arc<Barrier>,
+    in_progress: Arc<Barrier>,
 }
 
 impl Storm {
     fn start(clients: Vec<Client>, round: usize) -> Self {
         let start = Arc::new(Barrier::new(clients.len()));
-        let under_way = Arc::new(Barrier::new(clients.len() + 1));
+        let in_progress = Arc::new(Barrier::new(clients.len() + 1));
         let mut tasks = JoinSet::new();
         for client in clients {
-            let (start, under_way) = (Arc::clone(&start), Arc::clone(&under_way));
+            let (start, in_progress) = (Arc::clone(&start), Arc::clone(&in_progress));
             tasks.spawn(async move {
                 start.wait().await;
-                let mut given = Vec::new();
+                let mut ids = Vec::new();
                 for number in 0..REQUESTS {
                     if number == REQUESTS / 4 {
                         // Only the test waits at this barrier, so clients reach it in a separate
                         // task.
-                        let under_way = Arc::clone(&under_way);
-                        tokio::spawn(async move { under_way.wait().await });
+                        let in_progress = Arc::clone(&in_progress);
+                        tokio::spawn(async move { in_progress.wait().await });
                     }
-                    let answer = send(&client, round, number).await;
-                    given.push(answer.map_err(|error| format!("request {number}: {error}"))?);
+                    let result = send(&client, round, number).await;
+                    ids.push(result.map_err(|error| format!("request {number}: {error}"))?);
                 }
-                Ok(given)
+                Ok(ids)
             });
         }
         Self {
             round,
             clients: tasks,
-            under_way,
+            in_progress,
         }
     }
 
-    async fn wait_under_way(&self) -> Outcome<()> {
-        let all = tokio::time::timeout(SOON, self.under_way.wait()).await;
+    async fn wait_in_progress(&self) -> Outcome<()> {
+        let all = tokio::time::timeout(WAIT_TIMEOUT, self.in_progress.wait()).await;
         all.map(drop).map_err(text)
     }
 
@@ -110,15 +109,15 @@ impl Storm {
     async fn finish(mut self, cluster: &ServerCluster) -> Outcome<()> {
         let round = self.round;
         let mut first: Option<Vec<String>> = None;
-        while let Some(given) = self.clients.join_next().await {
-            let given = given.map_err(text)??;
-            let first = first.get_or_insert_with(|| given.clone());
-            let differs = first.iter().zip(&given).position(|(a, b)| a != b);
+        while let Some(ids) = self.clients.join_next().await {
+            let ids = ids.map_err(text)??;
+            let first = first.get_or_insert_with(|| ids.clone());
+            let differs = first.iter().zip(&ids).position(|(a, b)| a != b);
             ensure(differs.is_none(), || {
                 format!("round {round}: request {differs:?} was applied more than once")
             })?;
         }
-        let client = cluster.client()?.with_retry_window(SOON);
+        let client = cluster.client()?.with_retry_window(WAIT_TIMEOUT);
         let leases = client.count_leases(&path(round)).await.map_err(text)?;
         ensure(leases == REQUESTS as u64 / 2, || {
             format!("round {round}: {leases} leases")
@@ -141,7 +140,7 @@ async fn send(client: &Client, round: usize, number: usize) -> Result<String, Er
     if number.is_multiple_of(2) {
         let request = tenure_client::proto::CreateTokenRequest {
             request_id,
-            ..wish("storm")
+            ..token_request("storm")
         };
         let auth = client.create_token(request).await?;
         return Ok(auth.client_token);
@@ -159,9 +158,9 @@ async fn send(client: &Client, round: usize, number: usize) -> Result<String, Er
 async fn count_tokens(client: &Client) -> Outcome<usize> {
     let (mut count, mut page) = (0, String::new());
     loop {
-        let answer = client.list_accessors(1000, &page).await.map_err(text)?;
-        count += answer.tokens.len();
-        page = answer.next_page_token;
+        let response = client.list_accessors(1000, &page).await.map_err(text)?;
+        count += response.tokens.len();
+        page = response.next_page_token;
         if page.is_empty() {
             return Ok(count);
         }
@@ -171,27 +170,29 @@ async fn count_tokens(client: &Client) -> Outcome<usize> {
 /// A saved response is returned only if the current policies still allow the call. A retry is
 /// authorized as the original operation, so a repeated create is not treated as an update.
 #[test]
-fn a_kept_answer_is_judged_by_the_policies_of_now() {
-    run("requests::saved_response_is_authorized_by_current_policies", async |scenario| {
-        let cluster = three(scenario).await?;
+fn saved_response_is_authorized_by_current_policies() {
+    run("requests::saved_response_is_authorized", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.client()?;
-        let (token, _) = make(&root, wish("caller")).await?;
-        let client = cluster.node(1)?.client_of(&token);
-        let asked = CreateTokenRequest {
+        let (token, _) = create_token(&root, token_request("caller")).await?;
+        let client = cluster.node(1)?.client_with_token(&token);
+        let request = CreateTokenRequest {
             request_id: "create-1".to_owned(),
-            ..wish("child")
+            ..token_request("child")
         };
-        let (child, _) = make(&client, asked.clone()).await?;
-        let (again, _) = make(&client, asked.clone()).await?;
+        let (child, _) = create_token(&client, request.clone()).await?;
+        let (again, _) = create_token(&client, request.clone()).await?;
         ensure(child.expose() == again.expose(), || {
             "the request was applied twice".to_owned()
         })?;
         let nothing = r#"path "none" { capabilities = ["deny"] }"#;
         root.write_policy("service", nothing).await.map_err(text)?;
-        match client.create_token(asked).await {
+        match client.create_token(request).await {
             Err(error) if error.code() == Code::PermissionDenied => {}
             Err(error) => return Err(error.to_string()),
-            Ok(_) => return Err("the saved token was returned to an unauthorized caller".to_owned()),
+            Ok(_) => {
+                return Err("the saved token was returned to an unauthorized caller".to_owned());
+            }
         }
 
         let mount = MountRequest {
@@ -219,9 +220,9 @@ fn a_kept_answer_is_judged_by_the_policies_of_now() {
 
 /// Every call that accepts a request ID must honour it, because the client retries those calls.
 #[test]
-fn a_repeated_patch_makes_one_version() {
-    run("requests::repeated_patch_creates_one_version", async |scenario| {
-        let cluster = crate::one(scenario).await?;
+fn repeated_patch_creates_one_version() {
+    run("requests::repeated_patch_creates_one", async |scenario| {
+        let cluster = crate::single_node(scenario).await?;
         let root = cluster.client()?;
         let mount = MountRequest {
             path: "kv".to_owned(),

@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use tenure_client::Secret;
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, ServerNode, ServerOptions, Traffic, in_parallel, refused_token,
-    until,
+    Outcome, ServerCluster, ServerNode, ServerOptions, Traffic, WAIT_TIMEOUT, in_parallel,
+    is_invalid_token, wait_until,
 };
 
-use crate::{ALL, ensure, make, others, run, text, three, wish, write_service_policy};
+use crate::{
+    ALL, create_token, ensure, others, run, text, three_nodes, token_request, write_service_policy,
+};
 
 /// Number of concurrent calls when creating or checking tokens.
 const WORKERS: usize = 16;
@@ -40,7 +42,7 @@ fn revocations_survive_a_restart() {
                 cluster.node_mut(index)?.process()?.terminate();
             }
             for index in 0..nodes {
-                ended(cluster.node_mut(index)?).await?;
+                wait_for_clean_exit(cluster.node_mut(index)?).await?;
             }
             for index in 0..nodes {
                 cluster.restart(index).await?;
@@ -50,16 +52,18 @@ fn revocations_survive_a_restart() {
                 // Check immediately, when this may be the only unsealed node.
                 check(&cluster, index, tokens.clone()).await?;
             }
-            cluster.wait_complete().await?;
-            let end = Instant::now() + Duration::from_secs(3);
+            cluster.wait_converged().await?;
+            let deadline = Instant::now() + Duration::from_secs(3);
             let mut rounds = 0;
-            while Instant::now() < end {
+            while Instant::now() < deadline {
                 for index in 0..nodes {
                     check(&cluster, index, tokens.clone()).await?;
                 }
                 rounds += 1;
             }
-            scenario.say(format!("{nodes} nodes: consistent in {rounds} rounds of checks"));
+            scenario.log(format!(
+                "{nodes} nodes: consistent in {rounds} rounds of checks"
+            ));
         }
         Ok(())
     });
@@ -69,26 +73,30 @@ fn revocations_survive_a_restart() {
 /// calls.
 async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<Expected>> {
     let root = cluster.client()?;
-    let (gone, _) = make(&root, wish("gone")).await?;
-    let (alone, _) = make(&root, wish("alone")).await?;
-    let (bystander, _) = make(&root, wish("bystander")).await?;
+    let (revoked, _) = create_token(&root, token_request("gone")).await?;
+    let (orphaning, _) = create_token(&root, token_request("alone")).await?;
+    let (bystander, _) = create_token(&root, token_request("bystander")).await?;
     let mut tokens = vec![
-        (gone.clone(), false),
-        (alone.clone(), false),
+        (revoked.clone(), false),
+        (orphaning.clone(), false),
         (bystander, true),
     ];
-    for (parent, good) in [(&gone, false), (&alone, true)] {
-        let parent = cluster.node(0)?.client_of(parent);
-        let mut made = Vec::new();
+    for (parent, valid) in [(&revoked, false), (&orphaning, true)] {
+        let parent = cluster.node(0)?.client_with_token(parent);
+        let mut descendants = Vec::new();
         for number in 0..100 {
-            made.push(make(&parent, wish(&format!("child-{number}"))).await?.0);
+            descendants.push(
+                create_token(&parent, token_request(&format!("child-{number}")))
+                    .await?
+                    .0,
+            );
         }
-        let child = cluster.node(0)?.client_of(&made[0]);
-        made.push(make(&child, wish("grandchild")).await?.0);
-        tokens.extend(made.into_iter().map(|token| (token, good)));
+        let child = cluster.node(0)?.client_with_token(&descendants[0]);
+        descendants.push(create_token(&child, token_request("grandchild")).await?.0);
+        tokens.extend(descendants.into_iter().map(|token| (token, valid)));
     }
-    root.revoke_orphan(&alone).await.map_err(text)?;
-    root.revoke_token(&gone).await.map_err(text)?;
+    root.revoke_orphan(&orphaning).await.map_err(text)?;
+    root.revoke_token(&revoked).await.map_err(text)?;
     Ok(tokens)
 }
 
@@ -96,44 +104,46 @@ async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<Expected>> {
 async fn check(cluster: &ServerCluster, index: usize, tokens: Vec<Expected>) -> Outcome<()> {
     let node = cluster.node(index)?;
     let (name, root) = (node.name.clone(), cluster.root_at(index)?);
-    in_parallel(tokens, WORKERS, |(token, good)| {
-        let own = node.client_of(&token);
+    in_parallel(tokens, WORKERS, |(token, valid)| {
+        let own = node.client_with_token(&token);
         let (name, root) = (name.clone(), root.clone());
         async move {
-            judge(&name, good, || own.lookup_self()).await?;
-            judge(&name, good, || root.lookup_token(&token)).await
+            check_validity(&name, valid, || own.lookup_self()).await?;
+            check_validity(&name, valid, || root.lookup_token(&token)).await
         }
     })
     .await
 }
 
 /// Checks that the token is accepted or rejected as expected. Retries while no node is active.
-async fn judge<T, F>(name: &str, good: bool, ask: impl Fn() -> F) -> Outcome<()>
+async fn check_validity<T, F>(name: &str, valid: bool, lookup: impl Fn() -> F) -> Outcome<()>
 where
     F: Future<Output = Result<T, tenure_client::Error>>,
 {
-    let end = Instant::now() + SOON;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        match ask().await {
-            Ok(_) if good => return Ok(()),
+        match lookup().await {
+            Ok(_) if valid => return Ok(()),
             Ok(_) => return Err(format!("{name} accepts a token that was revoked")),
-            Err(error) if refused_token(&error) && !good => return Ok(()),
-            Err(error) if refused_token(&error) => {
+            Err(error) if is_invalid_token(&error) && !valid => return Ok(()),
+            Err(error) if is_invalid_token(&error) => {
                 return Err(format!("{name} rejects a valid token: {error}"));
             }
-            Err(error) if Instant::now() >= end => return Err(format!("{name}: {error}")),
+            Err(error) if Instant::now() >= deadline => return Err(format!("{name}: {error}")),
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
 }
 
-async fn ended(node: &mut ServerNode) -> Outcome<()> {
-    let what = format!("{} exits", node.name);
-    let end = until(&what, SOON, async || {
-        node.process()?.exited().ok_or_else(|| "still running".to_owned())
+async fn wait_for_clean_exit(node: &mut ServerNode) -> Outcome<()> {
+    let label = format!("{} exits", node.name);
+    let exit = wait_until(&label, WAIT_TIMEOUT, async || {
+        node.process()?
+            .exited()
+            .ok_or_else(|| "still running".to_owned())
     })
     .await?;
-    ensure(end.success(), || format!("exited with {end}"))
+    ensure(exit.success(), || format!("exited with {exit}"))
 }
 
 /// Shares are returned only once, so after that the node must be initialized even if it crashes.
@@ -150,10 +160,10 @@ fn a_single_node_killed_after_init_can_be_unsealed() {
                     let mut cluster = ServerCluster::spawn(&dir, &logs, options).await?;
                     cluster.init(shares, threshold).await?;
                     cluster.node_mut(0)?.kill();
-                    open_again(&mut cluster, shares, threshold)
+                    restart_and_unseal(&mut cluster, shares, threshold)
                         .await
-                        .map_err(|why| format!("{name}: {why}"))?;
-                    scenario.say(format!("{name}: unsealed after the restart"));
+                        .map_err(|reason| format!("{name}: {reason}"))?;
+                    scenario.log(format!("{name}: unsealed after the restart"));
                 }
             }
             Ok(())
@@ -161,12 +171,16 @@ fn a_single_node_killed_after_init_can_be_unsealed() {
     );
 }
 
-async fn open_again(cluster: &mut ServerCluster, shares: u32, threshold: u32) -> Outcome<()> {
+async fn restart_and_unseal(
+    cluster: &mut ServerCluster,
+    shares: u32,
+    threshold: u32,
+) -> Outcome<()> {
     cluster.restart(0).await?;
     let node = cluster.node(0)?;
-    let status = until(
+    let status = wait_until(
         "the node reports being initialized",
-        SOON,
+        WAIT_TIMEOUT,
         async || match node.status().await {
             Ok(status) if status.initialized => Ok(status),
             Ok(status) => Err(format!("{status:?}")),
@@ -192,8 +206,8 @@ async fn open_again(cluster: &mut ServerCluster, shares: u32, threshold: u32) ->
     node.unseal(&keys).await?;
     let root = cluster.root_at(0)?;
     root.lookup_self().await.map_err(text)?;
-    let (token, _) = make(&root, wish("first")).await?;
-    node.accepts(&token).await
+    let (token, _) = create_token(&root, token_request("first")).await?;
+    node.ensure_accepts(&token).await
 }
 
 /// The longest acceptable write gap for a failed leadership transfer. It covers waiting for the
@@ -204,20 +218,23 @@ const HAND_OVER_GAP: Duration = Duration::from_secs(10);
 /// The active node steps down while its transfer target is paused, and then while the target is
 /// killed. Service resumes promptly and no acknowledged write is lost.
 #[test]
-fn a_hand_over_target_that_dies() {
-    run("restart::leadership_transfer_survives_a_failed_target", async |scenario| {
-        let mut cluster = three(scenario).await?;
+fn leadership_transfer_survives_a_failed_target() {
+    run("restart::leadership_transfer_survives", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
         for round in 0..2 * scale() {
-            let gap = target_sleeps(&mut cluster, round).await;
-            let gap = gap.map_err(|why| format!("paused target, round {round}: {why}"))?;
-            scenario.say(format!("paused target, round {round}: gap {} ms", gap.as_millis()));
+            let gap = transfer_to_paused_target(&mut cluster, round).await;
+            let gap = gap.map_err(|reason| format!("paused target, round {round}: {reason}"))?;
+            scenario.log(format!(
+                "paused target, round {round}: gap {} ms",
+                gap.as_millis()
+            ));
         }
         for round in 0..3 * scale() {
-            let (victim, gap) = target_is_killed(&mut cluster)
+            let (victim, gap) = transfer_to_killed_target(&mut cluster)
                 .await
-                .map_err(|why| format!("killed, round {round}: {why}"))?;
+                .map_err(|reason| format!("killed, round {round}: {reason}"))?;
             let gap = gap.as_millis();
-            scenario.say(format!("killed {victim}, round {round}: gap {gap} ms"));
+            scenario.log(format!("killed {victim}, round {round}: gap {gap} ms"));
         }
         Ok(())
     });
@@ -225,31 +242,31 @@ fn a_hand_over_target_that_dies() {
 
 /// Pauses a different standby in each round, because the leader picks the lower ID when both are
 /// equally up to date.
-async fn target_sleeps(cluster: &mut ServerCluster, round: usize) -> Outcome<Duration> {
+async fn transfer_to_paused_target(cluster: &mut ServerCluster, round: usize) -> Outcome<Duration> {
     let active = cluster.wait_active().await?;
-    let sleeper = others(active)[round % 2];
-    let awake = others(sleeper);
-    let traffic = Traffic::start(cluster, &awake, 4)?;
+    let paused = others(active)[round % 2];
+    let running = others(paused);
+    let traffic = Traffic::start(cluster, &running, 4)?;
     traffic.wait_acked(50).await?;
-    let began = Instant::now();
-    cluster.node_mut(sleeper)?.process()?.pause();
-    let asked = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
+    let started = Instant::now();
+    cluster.node_mut(paused)?.process()?.pause();
+    let leader = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
     // The call may fail because no node took over, but service must resume either way.
-    let _ = asked.step_down().await;
-    cluster.wait_active_but(&[sleeper]).await?;
+    let _ = leader.step_down().await;
+    cluster.wait_active_except(&[paused]).await?;
     traffic.wait_acked(100).await?;
-    let gap = traffic.longest_gap(began);
-    cluster.node_mut(sleeper)?.process()?.resume();
-    let notes = traffic.finish().await?;
+    let gap = traffic.longest_gap(started);
+    cluster.node_mut(paused)?.process()?.resume();
+    let ledger = traffic.finish().await?;
     cluster.wait_active().await?;
-    cluster.wait_complete().await?;
-    notes.verify(cluster, &ALL).await?;
+    cluster.wait_converged().await?;
+    ledger.verify(cluster, &ALL).await?;
     ensure(gap < HAND_OVER_GAP, || format!("a gap of {gap:?}"))?;
     Ok(gap)
 }
 
 /// Kills the target as soon as the active node logs the transfer.
-async fn target_is_killed(cluster: &mut ServerCluster) -> Outcome<(usize, Duration)> {
+async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usize, Duration)> {
     let active = cluster.wait_active().await?;
     let traffic = Traffic::start(cluster, &ALL, 4)?;
     traffic.wait_acked(50).await?;
@@ -263,16 +280,16 @@ async fn target_is_killed(cluster: &mut ServerCluster) -> Outcome<(usize, Durati
     for log in &logs {
         from.push(fs::metadata(log).map_err(text)?.len());
     }
-    let asked = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
-    let began = Instant::now();
-    let asked = tokio::spawn(async move { asked.step_down().await });
-    let target = until("the leader starts the transfer", SOON, async || {
+    let step_down = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
+    let started = Instant::now();
+    let step_down = tokio::spawn(async move { step_down.step_down().await });
+    let target = wait_until("the leader starts the transfer", WAIT_TIMEOUT, async || {
         let found = logs.iter().zip(&from).find_map(|(log, from)| {
             let new = read_from(log, *from).ok()?;
             let line = new
                 .lines()
                 .find(|line| line.contains("handing over leadership"))?;
-            target_of(line)
+            parse_target(line)
         });
         found.ok_or("no line about it in the log")
     })
@@ -280,15 +297,15 @@ async fn target_is_killed(cluster: &mut ServerCluster) -> Outcome<(usize, Durati
     let victim = ids.iter().position(|id| *id == target);
     let victim = victim.ok_or_else(|| format!("{target} is not a member's ID"))?;
     cluster.node_mut(victim)?.kill();
-    let _ = asked.await.map_err(text)?;
+    let _ = step_down.await.map_err(text)?;
     cluster.wait_active().await?;
     traffic.wait_acked(100).await?;
-    let gap = traffic.longest_gap(began);
+    let gap = traffic.longest_gap(started);
     cluster.restart(victim).await?;
     cluster.unseal(victim).await?;
-    cluster.wait_complete().await?;
-    let notes = traffic.finish().await?;
-    notes.verify(cluster, &ALL).await?;
+    cluster.wait_converged().await?;
+    let ledger = traffic.finish().await?;
+    ledger.verify(cluster, &ALL).await?;
     ensure(gap < HAND_OVER_GAP, || format!("a gap of {gap:?}"))?;
     Ok((victim, gap))
 }
@@ -302,7 +319,7 @@ fn read_from(log: &Path, from: u64) -> std::io::Result<String> {
 }
 
 /// Parses the `to` field of a text or JSON log line.
-fn target_of(line: &str) -> Option<u64> {
+fn parse_target(line: &str) -> Option<u64> {
     let after = ["to=", "\"to\":"]
         .iter()
         .find_map(|field| line.split_once(field))?

@@ -1,12 +1,14 @@
 //! The behaviour of a sealed node, unsealing, and sealing again.
 
 use tenure_client::{Code, Health};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
-use crate::{ensure, make, raw, run, text, three, wish};
+use crate::{create_token, ensure, raw, run, text, three_nodes, token_request};
 
 /// The only methods that a sealed node executes.
-const OPEN: [&str; 3] = [
+const ALLOWED_WHILE_SEALED: [&str; 3] = [
     "/tenure.v1.SealService/GetSealStatus",
     "/tenure.v1.SealService/Init",
     "/tenure.v1.SealService/Unseal",
@@ -19,7 +21,7 @@ fn every_rpc_while_sealed() {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
         for index in 0..3 {
-            closed(&cluster, index, "NOT_INITIALIZED", "hvs.none").await?;
+            check_rejects_all_methods(&cluster, index, "NOT_INITIALIZED", "hvs.none").await?;
             let status = cluster.node(index)?.status().await.map_err(text)?;
             let empty = status.shares == 0 && status.threshold == 0 && status.progress == 0;
             ensure(empty && !status.initialized && status.sealed, || {
@@ -28,13 +30,13 @@ fn every_rpc_while_sealed() {
         }
         let keys = cluster.init(5, 3).await?;
         let root = keys.root.expose().to_owned();
-        closed(&cluster, 0, "SEALED", &root).await?;
+        check_rejects_all_methods(&cluster, 0, "SEALED", &root).await?;
         cluster.unseal_all().await?;
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
         let standby = cluster.standby().await?;
         cluster.root_at(standby)?.seal().await.map_err(text)?;
-        closed(&cluster, standby, "SEALED", &root).await?;
-        scenario.say("a sealed node rejects all other methods");
+        check_rejects_all_methods(&cluster, standby, "SEALED", &root).await?;
+        scenario.log("a sealed node rejects all other methods");
         // Every node rejects a second init.
         for index in 0..3 {
             let again = cluster.node(index)?.client().init(5, 3).await;
@@ -48,30 +50,36 @@ fn every_rpc_while_sealed() {
 }
 
 /// Checks that every other method fails with `reason`, with and without a token.
-async fn closed(cluster: &ServerCluster, index: usize, reason: &str, token: &str) -> Outcome<()> {
+async fn check_rejects_all_methods(
+    cluster: &ServerCluster,
+    index: usize,
+    reason: &str,
+    token: &str,
+) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let methods = raw::methods();
     ensure(methods.len() >= 20, || {
         format!("only {} methods", methods.len())
     })?;
     for path in methods {
-        if OPEN.contains(&path.as_str()) {
+        if ALLOWED_WHILE_SEALED.contains(&path.as_str()) {
             continue;
         }
         for token in [None, Some(token)] {
-            let answer = raw::call(&channel, &path, Vec::new(), token).await;
-            let status = answer.err().ok_or_else(|| format!("{path} succeeded"))?;
-            let (given, applied) = raw::details(&status).map_err(|why| format!("{path}: {why}"))?;
+            let result = raw::call(&channel, &path, Vec::new(), token).await;
+            let status = result.err().ok_or_else(|| format!("{path} succeeded"))?;
+            let (actual, applied) =
+                raw::details(&status).map_err(|error| format!("{path}: {error}"))?;
             let join = path.ends_with("/Join");
-            let fits = if join {
+            let is_expected = if join {
                 // `Join` is allowed on an uninitialized node, but this request has no addresses.
-                matches!(given.as_str(), "INVALID_ARGUMENT" | "ALREADY_INITIALIZED")
+                matches!(actual.as_str(), "INVALID_ARGUMENT" | "ALREADY_INITIALIZED")
             } else {
-                given == reason && status.code() == Code::Unavailable
+                actual == reason && status.code() == Code::Unavailable
             };
-            ensure(fits && applied == "no", || {
+            ensure(is_expected && applied == "no", || {
                 format!(
-                    "{path} on node {index}: {:?} {given} applied {applied}",
+                    "{path} on node {index}: {:?} {actual} applied {applied}",
                     status.code()
                 )
             })?;
@@ -101,10 +109,10 @@ fn unsealing_step_by_step() {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(1)?).await?;
         for (shares, threshold) in [(0, 0), (5, 1), (3, 4), (256, 3), (1, 0), (u32::MAX, 2)] {
-            let made = cluster.node(0)?.client().init(shares, threshold).await;
-            let code = made.err().map(|error| error.code());
-            let wanted = Some(Code::InvalidArgument);
-            ensure(code == wanted, || {
+            let initialized = cluster.node(0)?.client().init(shares, threshold).await;
+            let code = initialized.err().map(|error| error.code());
+            let expected = Some(Code::InvalidArgument);
+            ensure(code == expected, || {
                 format!("init {shares} {threshold}: {code:?}")
             })?;
         }
@@ -142,8 +150,8 @@ fn unsealing_step_by_step() {
         let mut wrong = keys.shares[2].clone();
         wrong[5] ^= 1;
         client.unseal(&keys.shares[0]).await.map_err(text)?;
-        let refused = client.unseal(&wrong).await;
-        let error = refused.err().ok_or("a wrong share was accepted")?;
+        let rejected = client.unseal(&wrong).await;
+        let error = rejected.err().ok_or("a wrong share was accepted")?;
         ensure(error.code() == Code::InvalidArgument, || error.to_string())?;
         let status = client.unseal(&keys.shares[1]).await.map_err(text)?;
         ensure(status.sealed && status.progress == 2, || {
@@ -153,10 +161,11 @@ fn unsealing_step_by_step() {
         for share in &keys.shares[2..3] {
             client.unseal(share).await.map_err(text)?;
         }
-        let open = node.status().await.map_err(text)?;
-        ensure(!open.sealed && open.cluster_name == "tenure-test", || {
-            format!("{open:?}")
-        })?;
+        let unsealed = node.status().await.map_err(text)?;
+        ensure(
+            !unsealed.sealed && unsealed.cluster_name == "tenure-test",
+            || format!("{unsealed:?}"),
+        )?;
         let still = client.unseal(&[1]).await.map_err(text)?;
         ensure(!still.sealed && still.progress == 0, || {
             format!("{still:?}")
@@ -167,12 +176,12 @@ fn unsealing_step_by_step() {
 
 /// Root seals the nodes, and the shares unseal them without data loss. Other tokens cannot seal.
 #[test]
-fn sealed_and_opened_again() {
-    run("sealed::seal_and_unseal_preserve_data", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let (token, _) = make(&cluster.client()?, wish("kept")).await?;
+fn seal_and_unseal_preserve_data() {
+    run("sealed::seal_and_unseal_preserve", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let (token, _) = create_token(&cluster.client()?, token_request("kept")).await?;
         for index in 0..3 {
-            let code = cluster.node(index)?.client_of(&token).seal().await;
+            let code = cluster.node(index)?.client_with_token(&token).seal().await;
             let code = code.err().map(|error| error.code());
             ensure(code == Some(Code::PermissionDenied), || {
                 format!("seal: {code:?}")
@@ -192,10 +201,10 @@ fn sealed_and_opened_again() {
             .await?;
         let next = cluster.wait_active().await?;
         ensure(next != active, || "a sealed node is active".into())?;
-        cluster.node(next)?.accepts(&token).await?;
+        cluster.node(next)?.ensure_accepts(&token).await?;
         // Seal the remaining nodes.
         for index in (0..3).filter(|index| *index != active) {
-            until("a node is sealed", SOON, async || {
+            wait_until("a node is sealed", WAIT_TIMEOUT, async || {
                 let sealed = cluster.node(index)?.status().await.map_err(text)?.sealed;
                 if sealed {
                     return Ok(());
@@ -205,12 +214,12 @@ fn sealed_and_opened_again() {
             })
             .await?;
         }
-        scenario.say("all nodes are sealed");
+        scenario.log("all nodes are sealed");
         cluster.unseal_all().await?;
         cluster.wait_active().await?;
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
         for node in &cluster.nodes {
-            node.accepts(&token).await?;
+            node.ensure_accepts(&token).await?;
         }
         Ok(())
     });

@@ -15,7 +15,7 @@ use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
-use crate::{ensure, make, run, start, text, wish};
+use crate::{create_token, ensure, run, start, text, token_request};
 
 /// Catches leaks such as a forwarded token or a request URI in a TRACE line. Each run also tests
 /// the scanner on planted canaries.
@@ -29,21 +29,21 @@ fn no_name_and_no_secret_on_disk_or_in_logs() {
                 ..ServerOptions::new(3)?
             };
             let mut cluster = start(scenario, options).await?;
-            let mut canaries = work(&mut cluster).await?;
-            quorum(&mut cluster, &mut canaries).await?;
+            let mut canaries = exercise_all_fields(&mut cluster).await?;
+            exercise_key_operations(&mut cluster, &mut canaries).await?;
             let keys = cluster.keys()?.clone();
             canaries.push(("the root token", keys.root.expose().as_bytes().to_vec()));
             for share in keys.shares {
                 canaries.push(("a share", share));
             }
             planted_canary_is_found(scenario)?;
-            are_written_nowhere(&mut cluster, scenario, &canaries)
+            ensure_not_leaked(&mut cluster, scenario, &canaries)
         },
     );
 }
 
 /// Stops the nodes and checks that no canary appears in their data or logs.
-pub fn are_written_nowhere(
+pub fn ensure_not_leaked(
     cluster: &mut ServerCluster,
     scenario: &Scenario,
     canaries: &[(&'static str, Vec<u8>)],
@@ -53,26 +53,28 @@ pub fn are_written_nowhere(
         node.process()?.terminate();
     }
     for node in &mut cluster.nodes {
-        let end = node
+        let exit = node
             .process()?
             .wait_exit(std::time::Duration::from_secs(30))?;
-        ensure(end.success(), || format!("{} exited with {end}", node.name))?;
+        ensure(exit.success(), || {
+            format!("{} exited with {exit}", node.name)
+        })?;
     }
     let mut files = Vec::new();
     for node in &cluster.nodes {
-        list(&node.data, &mut files)?;
+        list_files(&node.data, &mut files)?;
     }
     let data = files.len();
     ensure(data > 10, || {
         format!("only {data} data files: the scan proves nothing")
     })?;
-    list(&scenario.logs(), &mut files)?;
+    list_files(&scenario.logs(), &mut files)?;
     let searched = Canaries::new(canaries);
     let mut bytes = 0;
     for file in &files {
         bytes += searched.scan(file)?;
     }
-    scenario.say(format!(
+    scenario.log(format!(
         "{} canaries, {} files, {bytes} bytes",
         canaries.len(),
         files.len()
@@ -83,9 +85,9 @@ pub fn are_written_nowhere(
 }
 
 /// Sends canaries in lease fields.
-async fn leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn exercise_leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let root = cluster.root_at(index)?;
-    let name = |what: &str| format!("QZJXKlease{what}{index}VWPTGH");
+    let name = |label: &str| format!("QZJXKlease{label}{index}VWPTGH");
     let path = format!("{}/{}", name("a"), name("b"));
     let request = GrantLeaseRequest {
         path: path.clone(),
@@ -116,14 +118,14 @@ async fn leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
 }
 
 /// Sends canaries in the path, query, headers and body of valid and invalid HTTP requests.
-async fn over_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
-    let name = |what: &str| format!("QZJXKhttp{what}{index}VWPTGH");
+async fn exercise_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+    let name = |label: &str| format!("QZJXKhttp{label}{index}VWPTGH");
     let root = cluster.root();
-    let mut http = Http::to(cluster, index, root.expose()).await?;
+    let mut http = Http::connect(cluster, index, root.expose()).await?;
     let grant = format!("sys/leases/grant/{}", name("path"));
-    let granted = http.ask("PUT", &grant, "").await?.must_be(200)?;
+    let granted = http.request("PUT", &grant, "").await?.must_be(200)?;
     let renew = format!("sys/leases/renew/{}", granted.text("/lease_id")?);
-    http.ask("PUT", &renew, "").await?.must_be(200)?;
+    http.request("PUT", &renew, "").await?.must_be(200)?;
     let body = format!(
         r#"{{"id":"{}","meta":{{"{}":"{}"}},"{}":1}}"#,
         name("id"),
@@ -131,11 +133,11 @@ async fn over_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         name("value"),
         name("unknown")
     );
-    let made = http.ask("POST", "auth/token/create", &body).await?;
-    made.must_be(200)?;
+    let created = http.request("POST", "auth/token/create", &body).await?;
+    created.must_be(200)?;
     let query = format!("auth/token/lookup?token={}&{}=1", name("id"), name("query"));
-    http.ask("GET", &query, "").await?.must_be(200)?;
-    for (verb, path, body, status) in [
+    http.request("GET", &query, "").await?.must_be(200)?;
+    for (method, path, body, status) in [
         ("GET", name("mount"), String::new(), 404),
         ("GET", format!("a/../{}", name("dots")), String::new(), 400),
         (
@@ -157,7 +159,7 @@ async fn over_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
             400,
         ),
     ] {
-        http.ask(verb, &path, &body).await?.must_be(status)?;
+        http.request(method, &path, &body).await?.must_be(status)?;
     }
     let headers = format!(
         "x-vault-token: {}\r\nx-vault-namespace: {}\r\n",
@@ -167,18 +169,18 @@ async fn over_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let target = "/v1/auth/token/lookup-self";
     http.send("GET", target, &headers, "").await?.must_be(404)?;
     let wrong = name("wrong");
-    http.with(&wrong)
-        .ask("GET", "auth/token/lookup-self", "")
+    http.with_token(&wrong)
+        .request("GET", "auth/token/lookup-self", "")
         .await?
         .must_be(403)?;
     Ok(())
 }
 
 /// Sends canaries to mounts, both kv versions and the cubbyhole.
-async fn secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn exercise_secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let root = cluster.root_at(index)?;
     let elsewhere = cluster.root_at((index + 1) % 3)?;
-    let name = |what: &str| format!("QZJXKsecret{what}{index}VWPTGH");
+    let name = |label: &str| format!("QZJXKsecret{label}{index}VWPTGH");
     let data = format!(r#"{{"{}":"{}"}}"#, name("key"), name("value"));
     let versioned = format!(r#"{{"data":{data},"{}":1}}"#, name("unknown"));
     for kind in ["kv-v1", "kv-v2"] {
@@ -203,8 +205,8 @@ async fn secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         };
         root.write(write(&path, &body)).await.map_err(text)?;
         let read = elsewhere.read(&path, b"").await.map_err(text)?;
-        let shown = String::from_utf8_lossy(&read.data).contains(&name("value"));
-        ensure(shown, || "the secret read back differs".into())?;
+        let has_value = String::from_utf8_lossy(&read.data).contains(&name("value"));
+        ensure(has_value, || "the secret read back differs".into())?;
         // Invalid input must not be logged either.
         let broken = format!("{body}{}", name("broken"));
         let wrong = root.write(write(&format!("{path}x"), &broken)).await;
@@ -223,7 +225,7 @@ async fn secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
 
 /// Exercises generate-root and rekey. The canaries are valid and wrong shares, the root key, the
 /// one-time password, and the root token in encoded and plain form.
-async fn quorum(
+async fn exercise_key_operations(
     cluster: &mut ServerCluster,
     canaries: &mut Vec<(&'static str, Vec<u8>)>,
 ) -> Outcome<()> {
@@ -233,16 +235,16 @@ async fn quorum(
     root.rotate().await.map_err(text)?;
 
     let otp = "QZJXKotp01234567890123VWPTGH";
-    let begun = root.start_generate_root(otp).await.map_err(text)?;
-    let nonce = begun.status.ok_or("no status")?.nonce;
+    let started = root.start_generate_root(otp).await.map_err(text)?;
+    let nonce = started.status.ok_or("no status")?.nonce;
     let mut wrong = keys.shares[0].clone();
     wrong[1] ^= 0x55;
-    let refused = root.update_generate_root(&nonce, &wrong).await;
-    ensure(refused.is_err(), || "a wrong share was accepted".into())?;
+    let rejected = root.update_generate_root(&nonce, &wrong).await;
+    ensure(rejected.is_err(), || "a wrong share was accepted".into())?;
     let mut encoded = String::new();
     for share in keys.quorum() {
-        let given = root.update_generate_root(&nonce, share).await;
-        encoded = given.map_err(text)?.encoded_token;
+        let submitted = root.update_generate_root(&nonce, share).await;
+        encoded = submitted.map_err(text)?.encoded_token;
     }
     let token = STANDARD_NO_PAD.decode(&encoded).map_err(text)?;
     let token = token.iter().zip(otp.bytes()).map(|(a, b)| a ^ b).collect();
@@ -259,25 +261,27 @@ async fn quorum(
     };
     let target = RekeyTarget::Root;
     let nonce = root.start_rekey(request).await.map_err(text)?.nonce;
-    let mut made = None;
+    let mut last_update = None;
     for share in keys.quorum() {
-        made = Some(
+        last_update = Some(
             root.update_rekey(target, &nonce, share)
                 .await
                 .map_err(text)?,
         );
     }
-    let made = made.ok_or("the rekey returned no response")?;
-    let nonce = made.status.ok_or("no status")?.verification_nonce;
-    let share = made.shares.first().ok_or("no share")?;
-    let proven = root.verify_rekey(target, &nonce, share).await;
-    ensure(proven.map_err(text)?.complete, || "verification did not complete".into())?;
+    let last_update = last_update.ok_or("the rekey returned no response")?;
+    let nonce = last_update.status.ok_or("no status")?.verification_nonce;
+    let share = last_update.shares.first().ok_or("no share")?;
+    let verified = root.verify_rekey(target, &nonce, share).await;
+    ensure(verified.map_err(text)?.complete, || {
+        "verification did not complete".into()
+    })?;
     canaries.push(("the root key", share.clone()));
     Ok(())
 }
 
 /// Sends valid and invalid canaries in every string field through every node, and returns them.
-async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>)>> {
+async fn exercise_all_fields(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>)>> {
     let mut canaries: Vec<(&'static str, Vec<u8>)> = Vec::new();
     for index in 0..3 {
         let root = cluster.root_at(index)?;
@@ -295,7 +299,7 @@ async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>
             .into(),
             display_name: format!("QZJXKdisplay{index}VWPTGH"),
             request_id: format!("QZJXKrequest{index}VWPTGH"),
-            ..wish("")
+            ..token_request("")
         };
         let rule = format!(r#"path "sys/QZJXKrule{index}VWPTGH/*" {{ capabilities = ["read"] }}"#);
         let policy = format!("qzjxkpolicy{index}vwptgh");
@@ -310,49 +314,53 @@ async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>
                 .is_err(),
             || "a malformed policy was written".into(),
         )?;
-        let (token, accessor) = make(&root, request.clone()).await?;
-        make(&root, request).await?;
-        let (made, made_accessor) = make(&cluster.node(index)?.client_of(&token), wish("")).await?;
-        for token in [&token, &made] {
-            cluster.node((index + 1) % 3)?.accepts(token).await?;
+        let (token, accessor) = create_token(&root, request.clone()).await?;
+        create_token(&root, request).await?;
+        let (child, child_accessor) = create_token(
+            &cluster.node(index)?.client_with_token(&token),
+            token_request(""),
+        )
+        .await?;
+        for token in [&token, &child] {
+            cluster.node((index + 1) % 3)?.ensure_accepts(token).await?;
             root.renew_token(token, None).await.map_err(text)?;
         }
-        leases(cluster, index).await?;
-        over_http(cluster, index).await?;
-        secrets(cluster, index).await?;
-        let (dead, dead_accessor) = make(&root, wish("")).await?;
+        exercise_leases(cluster, index).await?;
+        exercise_http(cluster, index).await?;
+        exercise_secrets(cluster, index).await?;
+        let (dead, dead_accessor) = create_token(&root, token_request("")).await?;
         root.revoke_accessor(&dead_accessor).await.map_err(text)?;
         // Invalid input must not be logged either.
         let wrong = Secret::new(other.clone());
-        let refused = root.lookup_token(&wrong).await.is_err()
+        let all_rejected = root.lookup_token(&wrong).await.is_err()
             && root
                 .lookup_accessor(&format!("QZJXKaccessor{index}VWPTGH"))
                 .await
                 .is_err()
             && cluster
                 .node(index)?
-                .client_of(&wrong)
+                .client_with_token(&wrong)
                 .lookup_self()
                 .await
                 .is_err()
             && cluster
                 .node(index)?
-                .client_of(&dead)
+                .client_with_token(&dead)
                 .lookup_self()
                 .await
                 .is_err();
-        ensure(refused, || "a wrong token is accepted".into())?;
+        ensure(all_rejected, || "a wrong token is accepted".into())?;
         let minted = root.create_join_token(None).await.map_err(text)?;
         let _ = root
             .unseal(format!("QZJXKshare{index}VWPTGH").as_bytes())
             .await;
-        for (what, token) in [("a token", &made), ("a revoked token", &dead)] {
-            canaries.push((what, token.expose().as_bytes().to_vec()));
+        for (label, token) in [("a token", &child), ("a revoked token", &dead)] {
+            canaries.push((label, token.expose().as_bytes().to_vec()));
             // Also search for the random part without its prefix.
             let random = token.expose().rsplit('.').next().unwrap_or_default();
-            canaries.push((what, random.as_bytes().to_vec()));
+            canaries.push((label, random.as_bytes().to_vec()));
         }
-        for accessor in [accessor, made_accessor, dead_accessor] {
+        for accessor in [accessor, child_accessor, dead_accessor] {
             canaries.push(("an accessor", accessor.into_bytes()));
         }
         canaries.push(("a join token", minted.token.expose().as_bytes().to_vec()));
@@ -364,11 +372,11 @@ async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>
     Ok(canaries)
 }
 
-fn list(dir: &Path, files: &mut Vec<PathBuf>) -> Outcome<()> {
+fn list_files(dir: &Path, files: &mut Vec<PathBuf>) -> Outcome<()> {
     for entry in fs::read_dir(dir).map_err(text)? {
         let path = entry.map_err(text)?.path();
         if path.is_dir() {
-            list(&path, files)?;
+            list_files(&path, files)?;
         } else {
             files.push(path);
         }
@@ -385,10 +393,10 @@ pub struct Canaries {
 impl Canaries {
     pub fn new(canaries: &[(&'static str, Vec<u8>)]) -> Self {
         let mut by_start = vec![Vec::new(); 1 << 16];
-        for (what, canary) in canaries {
-            for (spelling, text) in spellings(canary) {
+        for (label, canary) in canaries {
+            for (encoding, text) in encodings(canary) {
                 let start = usize::from(text[0]) << 8 | usize::from(text[1]);
-                by_start[start].push((*what, spelling, text));
+                by_start[start].push((*label, encoding, text));
             }
         }
         Self { by_start }
@@ -401,10 +409,10 @@ impl Canaries {
         bytes.extend_from_slice(file.to_string_lossy().as_bytes());
         for (at, pair) in bytes.windows(2).enumerate() {
             let start = usize::from(pair[0]) << 8 | usize::from(pair[1]);
-            for (what, spelling, text) in &self.by_start[start] {
+            for (label, encoding, text) in &self.by_start[start] {
                 if bytes[at..].starts_with(text) {
                     return Err(format!(
-                        "{what} ({spelling}) is in {} at {at}",
+                        "{label} ({encoding}) is in {} at {at}",
                         file.display()
                     ));
                 }
@@ -414,7 +422,7 @@ impl Canaries {
     }
 }
 
-fn spellings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
+fn encodings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     let mut all = vec![
         ("raw", canary.to_vec()),
         ("hex", hex::encode(canary).into_bytes()),
@@ -424,7 +432,7 @@ fn spellings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     // that also depend on neighbouring bytes.
     for shift in 0..3 {
         let padded = [&[0_u8; 2][..shift], canary].concat();
-        for (spelling, coded) in [
+        for (encoding, coded) in [
             ("base64", STANDARD_NO_PAD.encode(&padded)),
             ("base64url", URL_SAFE_NO_PAD.encode(&padded)),
         ] {
@@ -436,7 +444,7 @@ fn spellings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
             // Skip fragments short enough to match by chance. Each short canary is also part of a
             // longer one.
             if to > from + 6 {
-                all.push((spelling, inner[from..to].to_vec()));
+                all.push((encoding, inner[from..to].to_vec()));
             }
         }
     }

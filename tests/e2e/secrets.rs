@@ -5,7 +5,7 @@ use tenure_client::proto::{CreateTokenRequest, MountRequest, WriteRequest, Write
 use tenure_client::{Client, Error};
 use tenure_tests::server_cluster::Outcome;
 
-use crate::{ensure, make, run, text, three, wish};
+use crate::{create_token, ensure, run, text, three_nodes, token_request};
 
 async fn mount(client: &Client, path: &str, kind: &str) -> Outcome<()> {
     let request = MountRequest {
@@ -31,8 +31,8 @@ async fn read(client: &Client, path: &str) -> Outcome<String> {
 }
 
 /// Checks that a call failed with `reason`.
-fn refused<T>(answer: Result<T, Error>, reason: &str) -> Outcome<()> {
-    match answer {
+fn ensure_reason<T>(result: Result<T, Error>, reason: &str) -> Outcome<()> {
+    match result {
         Ok(_) => Err(format!("succeeded, expected {reason}")),
         Err(error) if error.reason() == Some(reason) => Ok(()),
         Err(error) => Err(format!("{error}, not {reason}")),
@@ -43,7 +43,7 @@ fn refused<T>(answer: Result<T, Error>, reason: &str) -> Outcome<()> {
 #[test]
 fn secrets_through_every_node() {
     run("secrets::secrets_through_every_node", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         for through in 0..3 {
             let root = cluster.root_at(through)?;
             let next = cluster.root_at((through + 1) % 3)?;
@@ -57,12 +57,12 @@ fn secrets_through_every_node() {
             let versioned = format!("{two}/data/a");
             let body = r#"{"data":{"k":"v"},"options":{"cas":0}}"#;
             write(&root, &versioned, body).await.map_err(text)?;
-            refused(write(&next, &versioned, body).await, "CAS_MISMATCH")?;
+            ensure_reason(write(&next, &versioned, body).await, "CAS_MISMATCH")?;
             for index in 0..3 {
                 let node = cluster.root_at(index)?;
                 ensure(read(&node, &path).await? == data, || "other bytes".into())?;
-                let shown = read(&node, &versioned).await?;
-                ensure(shown.contains(r#""data":{"k":"v"}"#), || shown)?;
+                let actual = read(&node, &versioned).await?;
+                ensure(actual.contains(r#""data":{"k":"v"}"#), || actual)?;
                 let listed = node.list(&one, 0, "").await.map_err(text)?;
                 ensure(listed.keys == ["a/"], || format!("{:?}", listed.keys))?;
                 let found = node.get_mount(&path).await.map_err(text)?;
@@ -70,51 +70,51 @@ fn secrets_through_every_node() {
             }
             let moved = format!("moved{through}");
             next.remount(&one, &moved).await.map_err(text)?;
-            refused(root.read(&path, b"").await, "MOUNT_NOT_FOUND")?;
+            ensure_reason(root.read(&path, b"").await, "MOUNT_NOT_FOUND")?;
             let now = read(&root, &format!("{moved}/a/b")).await?;
             ensure(now == data, || "other bytes after the move".into())?;
             next.unmount(&moved).await.map_err(text)?;
             mount(&root, &moved, "kv").await?;
             let gone = next.read(&format!("{moved}/a/b"), b"").await;
-            refused(gone, "SECRET_NOT_FOUND")?;
+            ensure_reason(gone, "SECRET_NOT_FOUND")?;
             let listed = next.list(&moved, 0, "").await;
-            refused(listed, "SECRET_NOT_FOUND")?;
+            ensure_reason(listed, "SECRET_NOT_FOUND")?;
         }
         Ok(())
     });
 }
 
 #[test]
-fn a_cubbyhole_is_its_tokens_own_and_ends_with_it() {
-    run(
-        "secrets::cubbyhole_is_private_and_deleted_with_its_token",
-        async |scenario| {
-            let cluster = three(scenario).await?;
-            let root = cluster.root_at(0)?;
-            let (token, accessor) = make(&root, wish("owner")).await?;
-            let (other, _) = make(&root, wish("other")).await?;
-            let own = cluster.node(1)?.client_of(&token);
-            write(&own, "cubbyhole/a", r#"{"k":"v"}"#)
-                .await
-                .map_err(text)?;
-            for index in 0..3 {
-                let owner = cluster.node(index)?.client_of(&token);
-                ensure(read(&owner, "cubbyhole/a").await? == r#"{"k":"v"}"#, || {
-                    "other data".into()
-                })?;
-                let stranger = cluster.node(index)?.client_of(&other);
-                for client in [stranger, cluster.root_at(index)?] {
-                    refused(client.read("cubbyhole/a", b"").await, "SECRET_NOT_FOUND")?;
-                }
-                let kept = cluster.node(index)?.client_of(&other);
-                refused(kept.read("secret/a", b"").await, "PERMISSION_DENIED")?;
-                refused(kept.list_mounts().await, "PERMISSION_DENIED")?;
+fn cubbyhole_is_private_and_deleted_with_its_token() {
+    run("secrets::cubbyhole_is_private_and", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
+        let root = cluster.root_at(0)?;
+        let (token, accessor) = create_token(&root, token_request("owner")).await?;
+        let (other, _) = create_token(&root, token_request("other")).await?;
+        let own = cluster.node(1)?.client_with_token(&token);
+        write(&own, "cubbyhole/a", r#"{"k":"v"}"#)
+            .await
+            .map_err(text)?;
+        for index in 0..3 {
+            let owner = cluster.node(index)?.client_with_token(&token);
+            ensure(read(&owner, "cubbyhole/a").await? == r#"{"k":"v"}"#, || {
+                "other data".into()
+            })?;
+            let non_owner = cluster.node(index)?.client_with_token(&other);
+            for client in [non_owner, cluster.root_at(index)?] {
+                ensure_reason(client.read("cubbyhole/a", b"").await, "SECRET_NOT_FOUND")?;
             }
-            refused(root.unmount("cubbyhole").await, "BUILT_IN_MOUNT")?;
-            root.revoke_accessor(&accessor).await.map_err(text)?;
-            refused(own.read("cubbyhole/a", b"").await, "INVALID_TOKEN")
-        },
-    );
+            let unprivileged = cluster.node(index)?.client_with_token(&other);
+            ensure_reason(
+                unprivileged.read("secret/a", b"").await,
+                "PERMISSION_DENIED",
+            )?;
+            ensure_reason(unprivileged.list_mounts().await, "PERMISSION_DENIED")?;
+        }
+        ensure_reason(root.unmount("cubbyhole").await, "BUILT_IN_MOUNT")?;
+        root.revoke_accessor(&accessor).await.map_err(text)?;
+        ensure_reason(own.read("cubbyhole/a", b"").await, "INVALID_TOKEN")
+    });
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_change_of_leader_keeps_mounts_and_secrets() {
     run(
         "secrets::a_change_of_leader_keeps_mounts_and_secrets",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let client = cluster.root_at(0)?;
             mount(&client, "kv", "kv-v2").await?;
             for index in 0..20 {
@@ -132,11 +132,11 @@ fn a_change_of_leader_keeps_mounts_and_secrets() {
             }
             let active = cluster.wait_active().await?;
             cluster.node_mut(active)?.kill();
-            let new = cluster.wait_active_but(&[active]).await?;
+            let new = cluster.wait_active_except(&[active]).await?;
             let root = cluster.root_at(new)?;
             for index in 0..20 {
-                let shown = read(&root, &format!("kv/data/f{}/{index}", index % 3)).await?;
-                ensure(shown.contains(&format!(r#"{{"n":{index}}}"#)), || shown)?;
+                let data = read(&root, &format!("kv/data/f{}/{index}", index % 3)).await?;
+                ensure(data.contains(&format!(r#"{{"n":{index}}}"#)), || data)?;
             }
             let listed = root.list("kv/metadata/", 2, "").await.map_err(text)?;
             ensure(!listed.next_page_token.is_empty(), || "one page".into())?;
@@ -166,7 +166,7 @@ async fn pages(client: &Client, path: &str, size: u32) -> Outcome<Vec<Vec<String
 #[test]
 fn lists_of_sys_and_auth_have_pages() {
     run("secrets::lists_of_sys_and_auth", async |scenario| {
-        let cluster = crate::one(scenario).await?;
+        let cluster = crate::single_node(scenario).await?;
         let root = cluster.root_at(0)?;
         // The policy limits pages to two names, and filters out unreadable ones.
         let rule = r#"path "sys/policies/acl" {
@@ -181,19 +181,19 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
         let mut all = root.list_policies().await.map_err(text)?;
         all.sort();
         for node in &cluster.nodes {
-            let root = node.client_of(&cluster.root());
+            let root = node.client_with_token(&cluster.root());
             let listed = pages(&root, "sys/policies/acl", 3).await?;
-            let wanted: Vec<_> = all.chunks(3).map(<[String]>::to_vec).collect();
-            ensure(listed == wanted, || format!("{listed:?}"))?;
+            let expected: Vec<_> = all.chunks(3).map(<[String]>::to_vec).collect();
+            ensure(listed == expected, || format!("{listed:?}"))?;
             // Each page consumes one use, and no extra request is needed to detect the last page.
             // The active node serves use-limited tokens.
             let request = CreateTokenRequest {
                 policies: vec!["p0".to_owned()],
                 num_uses: Some(3),
-                ..wish("lister")
+                ..token_request("lister")
             };
-            let (token, _) = make(&root, request).await?;
-            let listed = pages(&node.client_of(&token), "sys/policies/acl", 0).await?;
+            let (token, _) = create_token(&root, request).await?;
+            let listed = pages(&node.client_with_token(&token), "sys/policies/acl", 0).await?;
             ensure(
                 listed == [vec!["p0", "p1"], vec!["p2", "p3"], vec!["p4"]],
                 || format!("{listed:?}"),
@@ -213,7 +213,7 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
             last.keys.is_empty() && last.next_page_token.is_empty(),
             || format!("{last:?}"),
         )?;
-        refused(
+        ensure_reason(
             root.list("sys/policies/acl", 1, "x").await,
             "INVALID_ARGUMENT",
         )
@@ -222,25 +222,26 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
 
 /// Invalid input is rejected with the right reason and changes nothing.
 #[test]
-fn what_is_wrong_is_refused() {
+fn invalid_input_is_rejected() {
     run("secrets::invalid_input_is_rejected", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.root_at(1)?;
         mount(&root, "kv", "kv").await?;
         let deep = format!(r#"{{"k":{}"#, "[".repeat(100_000));
         for path in ["", "/", "kv/../kv/a", "kv//a", "kv/a\n", "kv/a/", "/kv/a"] {
             let wrong = write(&root, path, r#"{"k":1}"#).await;
-            refused(wrong, "INVALID_ARGUMENT").map_err(|why| format!("{path:?}: {why}"))?;
+            ensure_reason(wrong, "INVALID_ARGUMENT")
+                .map_err(|error| format!("{path:?}: {error}"))?;
         }
         for data in ["", "{}", "[]", "null", "{", deep.as_str()] {
-            refused(write(&root, "kv/a", data).await, "INVALID_ARGUMENT")?;
+            ensure_reason(write(&root, "kv/a", data).await, "INVALID_ARGUMENT")?;
         }
         let huge = format!(r#"{{"k":"{}"}}"#, "x".repeat(1 << 20));
-        refused(write(&root, "kv/a", &huge).await, "TOO_LARGE")?;
+        ensure_reason(write(&root, "kv/a", &huge).await, "TOO_LARGE")?;
         let large = format!(r#"{{"k":"{}"}}"#, "x".repeat(1_000_000));
         write(&root, "kv/large", &large).await.map_err(text)?;
         ensure(read(&root, "kv/large").await? == large, || "cut".into())?;
-        refused(root.read("kv/a", b"").await, "SECRET_NOT_FOUND")?;
+        ensure_reason(root.read("kv/a", b"").await, "SECRET_NOT_FOUND")?;
         for (path, kind, reason) in [
             ("kv", "kv", "MOUNT_PATH_IN_USE"),
             ("kv/under", "kv", "MOUNT_PATH_IN_USE"),
@@ -254,7 +255,7 @@ fn what_is_wrong_is_refused() {
                 r#type: kind.to_owned(),
                 ..MountRequest::default()
             };
-            refused(root.mount(request).await, reason)?;
+            ensure_reason(root.mount(request).await, reason)?;
         }
         Ok(())
     });

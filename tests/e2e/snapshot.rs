@@ -11,11 +11,11 @@ use tenure_client::{Client, Secret};
 use tenure_raft::limits::{PEER_BULK_KEEPALIVE_TIMEOUT_MS, PEER_KEEPALIVE_INTERVAL_MS};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, ServerOptions, Traffic, refused_token, until,
+    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, is_invalid_token, wait_until,
 };
 use tokio::task::JoinHandle;
 
-use crate::{ensure, make, others, run, start, text, wish};
+use crate::{create_token, ensure, others, run, start, text, token_request};
 
 /// The entries that may remain after a snapshot: `trailing_logs`, plus slack for purging in batches
 /// of 256.
@@ -23,11 +23,11 @@ const ENTRIES_KEPT: u64 = 100 + 300;
 
 /// A paused node's connections stay open and buffer what peers send. After this long, the peers'
 /// keepalives have closed them, so later entries no longer reach it.
-const UNHEARD: Duration =
+const DISCONNECT_DELAY: Duration =
     Duration::from_millis(PEER_KEEPALIVE_INTERVAL_MS + PEER_BULK_KEEPALIVE_TIMEOUT_MS + 1_000);
 
 /// Starts a cluster that takes snapshots often and retains few log entries.
-async fn forgetful(scenario: &Scenario) -> Outcome<ServerCluster> {
+async fn start_with_short_log(scenario: &Scenario) -> Outcome<ServerCluster> {
     let options = ServerOptions {
         log_level: "error".to_owned(),
         storage: "  snapshot_threshold_bytes = 1048576\n  trailing_logs = 100\n".to_owned(),
@@ -41,35 +41,32 @@ async fn forgetful(scenario: &Scenario) -> Outcome<ServerCluster> {
 ///
 /// Fails if installing a snapshot does not reload the tombstones.
 #[test]
-fn a_node_that_was_away_is_sent_a_snapshot() {
-    run(
-        "snapshot::restarted_node_is_sent_a_snapshot",
-        async |scenario| {
-            let mut cluster = forgetful(scenario).await?;
-            let away = cluster.standby().await?;
-            let family = Family::new(&cluster).await?;
-            cluster.node_mut(away)?.kill();
-            let had = generation(&cluster, away)?;
-            let traffic = leave_behind(&mut cluster, away, &family, Duration::ZERO).await?;
+fn restarted_node_is_sent_a_snapshot() {
+    run("snapshot::restarted_node_is_sent_a", async |scenario| {
+        let mut cluster = start_with_short_log(scenario).await?;
+        let lagging = cluster.standby().await?;
+        let family = TokenFamily::new(&cluster).await?;
+        cluster.node_mut(lagging)?.kill();
+        let old_generation = generation(&cluster, lagging)?;
+        let traffic = leave_behind(&mut cluster, lagging, &family, Duration::ZERO).await?;
 
-            cluster.restart(away).await?;
-            cluster.unseal(away).await?;
-            family.is_judged(&cluster, away).await?;
-            traffic.wait_acked(50).await?;
-            let notes = traffic.finish().await?;
-            cluster.wait_complete().await?;
-            ensure(generation(&cluster, away)? != had, || {
-                "no snapshot was installed".into()
-            })?;
-            scenario.say(format!(
-                "{} live, {} revoked",
-                notes.live.len(),
-                notes.revoked.len()
-            ));
-            notes.verify(&cluster, &[away]).await?;
-            family.is_judged(&cluster, away).await
-        },
-    );
+        cluster.restart(lagging).await?;
+        cluster.unseal(lagging).await?;
+        family.check_revocations(&cluster, lagging).await?;
+        traffic.wait_acked(50).await?;
+        let ledger = traffic.finish().await?;
+        cluster.wait_converged().await?;
+        ensure(generation(&cluster, lagging)? != old_generation, || {
+            "no snapshot was installed".into()
+        })?;
+        scenario.log(format!(
+            "{} live, {} revoked",
+            ledger.live.len(),
+            ledger.revoked.len()
+        ));
+        ledger.verify(&cluster, &[lagging]).await?;
+        family.check_revocations(&cluster, lagging).await
+    });
 }
 
 /// The lagging node is only paused, so it stays unsealed and clients query it throughout. Once the
@@ -81,67 +78,71 @@ fn a_running_node_is_sent_a_snapshot() {
     run(
         "snapshot::a_running_node_is_sent_a_snapshot",
         async |scenario| {
-            let mut cluster = forgetful(scenario).await?;
-            let away = cluster.standby().await?;
-            let family = Family::new(&cluster).await?;
-            let had = generation(&cluster, away)?;
-            cluster.node_mut(away)?.process()?.pause();
-            let traffic = leave_behind(&mut cluster, away, &family, UNHEARD).await?;
+            let mut cluster = start_with_short_log(scenario).await?;
+            let lagging = cluster.standby().await?;
+            let family = TokenFamily::new(&cluster).await?;
+            let old_generation = generation(&cluster, lagging)?;
+            cluster.node_mut(lagging)?.process()?.pause();
+            let traffic = leave_behind(&mut cluster, lagging, &family, DISCONNECT_DELAY).await?;
 
             // These lookups queue up while the node is paused, and continue during the install.
-            let askers = LookupClients::start(&cluster, away, &family)?;
-            cluster.node_mut(away)?.process()?.resume();
-            until("a snapshot is installed", SOON, async || {
-                let now = generation(&cluster, away)?;
-                ensure(now != had, || "the same generation".into())
+            let lookup_clients = LookupClients::start(&cluster, lagging, &family)?;
+            cluster.node_mut(lagging)?.process()?.resume();
+            wait_until("a snapshot is installed", WAIT_TIMEOUT, async || {
+                let now = generation(&cluster, lagging)?;
+                ensure(now != old_generation, || "the same generation".into())
             })
             .await?;
-            family.is_judged(&cluster, away).await?;
+            family.check_revocations(&cluster, lagging).await?;
             traffic.wait_acked(50).await?;
-            let notes = traffic.finish().await?;
-            cluster.wait_complete().await?;
-            askers.finish().await?;
-            notes.verify(&cluster, &[away]).await?;
-            family.is_judged(&cluster, away).await?;
+            let ledger = traffic.finish().await?;
+            cluster.wait_converged().await?;
+            lookup_clients.finish().await?;
+            ledger.verify(&cluster, &[lagging]).await?;
+            family.check_revocations(&cluster, lagging).await?;
             // The node can also become the leader with the installed state.
-            until("it is active", SOON, async || {
+            wait_until("it is active", WAIT_TIMEOUT, async || {
                 let active = cluster.wait_active().await?;
-                if active != away {
+                if active != lagging {
                     let _ = cluster.root_at(active)?.step_down().await;
                 }
-                ensure(active == away, || format!("node {active} is active"))
+                ensure(active == lagging, || format!("node {active} is active"))
             })
             .await?;
-            let (late, _) = make(&cluster.root_at(away)?, wish("late")).await?;
+            let (late, _) = create_token(&cluster.root_at(lagging)?, token_request("late")).await?;
             for node in &cluster.nodes {
-                node.accepts(&late).await?;
+                node.ensure_accepts(&late).await?;
             }
-            family.is_judged(&cluster, away).await
+            family.check_revocations(&cluster, lagging).await
         },
     );
 }
 
 /// Two parent tokens that are revoked while a node lags. One is revoked with its child, and the
 /// other leaves an orphan.
-struct Family {
+struct TokenFamily {
     parent: Secret,
     child: Secret,
     lone_parent: Secret,
     orphan: Secret,
 }
 
-impl Family {
+impl TokenFamily {
     async fn new(cluster: &ServerCluster) -> Outcome<Self> {
-        let mut made = Vec::new();
+        let mut tokens = Vec::new();
         for _ in 0..2 {
-            let (parent, _) = make(&cluster.client()?, wish("parent")).await?;
-            let (child, _) = make(&cluster.node(0)?.client_of(&parent), wish("child")).await?;
+            let (parent, _) = create_token(&cluster.client()?, token_request("parent")).await?;
+            let (child, _) = create_token(
+                &cluster.node(0)?.client_with_token(&parent),
+                token_request("child"),
+            )
+            .await?;
             for node in &cluster.nodes {
-                node.accepts(&child).await?;
+                node.ensure_accepts(&child).await?;
             }
-            made.extend([parent, child]);
+            tokens.extend([parent, child]);
         }
-        let [parent, child, lone_parent, orphan] = made
+        let [parent, child, lone_parent, orphan] = tokens
             .try_into()
             .map_err(|_| "two parents and their children".to_owned())?;
         Ok(Self {
@@ -158,12 +159,12 @@ impl Family {
         revoked.map(drop).map_err(text)
     }
 
-    async fn is_judged(&self, cluster: &ServerCluster, index: usize) -> Outcome<()> {
+    async fn check_revocations(&self, cluster: &ServerCluster, index: usize) -> Outcome<()> {
         let node = cluster.node(index)?;
         for gone in [&self.child, &self.parent, &self.lone_parent] {
-            node.refuses(gone).await?;
+            node.ensure_rejects(gone).await?;
         }
-        node.accepts(&self.orphan).await
+        node.ensure_accepts(&self.orphan).await
     }
 }
 
@@ -171,28 +172,32 @@ impl Family {
 /// the other nodes' logs no longer hold the entries that it is missing.
 async fn leave_behind(
     cluster: &mut ServerCluster,
-    away: usize,
-    family: &Family,
-    unheard: Duration,
+    lagging: usize,
+    family: &TokenFamily,
+    delay: Duration,
 ) -> Outcome<Traffic> {
-    let rest = cluster.client_of(&others(away))?;
-    let traffic = Traffic::start(cluster, &others(away), 8)?;
-    tokio::time::sleep(unheard).await;
+    let rest = cluster.client_for_nodes(&others(lagging))?;
+    let traffic = Traffic::start(cluster, &others(lagging), 8)?;
+    tokio::time::sleep(delay).await;
     family.revoke(&rest).await?;
     let last = rest.cluster_status().await.map_err(text)?.committed_index;
     let goal = last + ENTRIES_KEPT;
-    until("snapshots cover the missing entries", SOON * 2, async || {
-        for index in others(away) {
-            let covered = snapshot_index(&cluster.node(index)?.data);
-            ensure(covered >= goal, || format!("{covered} of {goal}"))?;
-        }
-        Ok::<_, String>(())
-    })
+    wait_until(
+        "snapshots cover the missing entries",
+        WAIT_TIMEOUT * 2,
+        async || {
+            for index in others(lagging) {
+                let covered = snapshot_index(&cluster.node(index)?.data);
+                ensure(covered >= goal, || format!("{covered} of {goal}"))?;
+            }
+            Ok::<_, String>(())
+        },
+    )
     .await?;
     // The leader retains entries that it is trying to replicate to the lagging node. A new leader
     // does not.
     rest.step_down().await.map_err(text)?;
-    cluster.wait_active_but(&[away]).await?;
+    cluster.wait_active_except(&[lagging]).await?;
     Ok(traffic)
 }
 
@@ -203,25 +208,27 @@ struct LookupClients {
 }
 
 impl LookupClients {
-    fn start(cluster: &ServerCluster, index: usize, family: &Family) -> Outcome<Self> {
+    fn start(cluster: &ServerCluster, index: usize, family: &TokenFamily) -> Outcome<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = Vec::new();
         for number in 0..8 {
             let client = match number % 2 {
-                0 => cluster.node(index)?.client_of(&family.child),
+                0 => cluster.node(index)?.client_with_token(&family.child),
                 _ => cluster.root_at(index)?,
             };
-            let client = client.with_deadline(SOON).with_retry_window(Duration::ZERO);
+            let client = client
+                .with_deadline(WAIT_TIMEOUT)
+                .with_retry_window(Duration::ZERO);
             let (child, stop) = (family.child.clone(), Arc::clone(&stop));
             tasks.push(tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
-                    let shown = match number % 2 {
+                    let actual = match number % 2 {
                         0 => client.lookup_self().await,
                         _ => client.lookup_token(&child).await,
                     };
-                    match shown {
+                    match actual {
                         Ok(_) => return Err("a child of a revoked token was returned".to_owned()),
-                        Err(error) if refused_token(&error) => {}
+                        Err(error) if is_invalid_token(&error) => {}
                         // The node is temporarily unavailable.
                         Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
                     }
@@ -249,11 +256,11 @@ fn generation(cluster: &ServerCluster, index: usize) -> Outcome<Vec<u8>> {
 /// Returns the last index of a node's newest complete snapshot. Snapshot directories are named
 /// `<term>-<index>-<number>`.
 fn snapshot_index(data: &Path) -> u64 {
-    let folders = fs::read_dir(data.join("snapshots"));
-    let names = folders.into_iter().flatten().flatten();
+    let entries = fs::read_dir(data.join("snapshots"));
+    let names = entries.into_iter().flatten().flatten();
     names
-        .filter_map(|folder| {
-            let name = folder.file_name().into_string().ok()?;
+        .filter_map(|entry| {
+            let name = entry.file_name().into_string().ok()?;
             name.split('-').nth(1)?.parse().ok()
         })
         .max()

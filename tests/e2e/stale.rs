@@ -3,28 +3,28 @@
 use std::time::Duration;
 
 use tenure_client::proto::{CreateTokenRequest, WatchRequest, lease_event::Subject};
-use tenure_tests::server_cluster::SOON;
+use tenure_tests::server_cluster::WAIT_TIMEOUT;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::streams::granted;
-use crate::{ensure, make, others, run, seconds, text, three, wish};
+use crate::streams::grant_lease;
+use crate::{create_token, ensure, others, run, seconds, text, three_nodes, token_request};
 
 const PERIOD_SECONDS: i64 = 4;
 
 #[test]
 fn a_watch_survives_a_pause_that_outlasts_its_token() {
     run("stale::a_watch_survives_a_pause", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let leader = cluster.wait_active().await?;
         let [paused, _] = others(leader);
         let periodic = || CreateTokenRequest {
             ttl: None,
             period: seconds(PERIOD_SECONDS),
-            ..wish("watcher")
+            ..token_request("watcher")
         };
-        let (token, _) = make(&cluster.root_at(leader)?, periodic()).await?;
-        let renewer = cluster.node(leader)?.client_of(&token);
-        let at_paused = cluster.node(paused)?.client_of(&token);
+        let (token, _) = create_token(&cluster.root_at(leader)?, periodic()).await?;
+        let renewer = cluster.node(leader)?.client_with_token(&token);
+        let at_paused = cluster.node(paused)?.client_with_token(&token);
         let mut own = at_paused.watch(WatchRequest::default());
         // Like an agent, also watch this token from another token's stream.
         let mut named = cluster.root_at(paused)?.watch(WatchRequest {
@@ -42,7 +42,7 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
             sleep(Duration::from_millis(200)).await;
         }
         cluster.node_mut(paused)?.process()?.resume();
-        let lease = Subject::LeaseId(granted(&renewer, "after", 60).await?);
+        let lease = Subject::LeaseId(grant_lease(&renewer, "after", 60).await?);
         let follow = async {
             for watch in [&mut own, &mut named] {
                 loop {
@@ -68,7 +68,7 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
             }
         };
         tokio::select! {
-            outcome = timeout(SOON, follow) => outcome.map_err(text)?,
+            outcome = timeout(WAIT_TIMEOUT, follow) => outcome.map_err(text)?,
             outcome = renew => outcome,
         }
     });

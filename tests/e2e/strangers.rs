@@ -15,58 +15,60 @@ use tenure_raft::identity::NodeKey;
 use tenure_raft::peers::{JoinPin, Peers};
 use tenure_raft::tls::PeerTlsOptions;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
-use crate::auto_unseal::{found, with_key_file};
-use crate::{ensure, make, run, text, three, wish};
+use crate::auto_unseal::{init_auto_unsealed, with_key_file};
+use crate::{create_token, ensure, run, text, three_nodes, token_request};
 
 /// Number of clients that continuously submit invalid shares.
-const STRANGERS: usize = 8;
+const FLOOD_CLIENTS: usize = 8;
 /// The delay between the share holders' submissions.
-const HOLDERS_APART: Duration = Duration::from_millis(300);
+const HOLDER_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A flood of invalid shares, which stops on drop.
-struct Noise {
+struct ShareFlood {
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
 }
 
-impl Noise {
+impl ShareFlood {
     fn start(client: &Client) -> Self {
-        let noise = Self {
+        let flood = Self {
             stop: Arc::default(),
             sent: Arc::default(),
         };
-        for stranger in 0..STRANGERS {
+        for sender in 0..FLOOD_CLIENTS {
             let client = client.with_retry_window(Duration::ZERO);
-            let (stop, sent) = (Arc::clone(&noise.stop), Arc::clone(&noise.sent));
+            let (stop, sent) = (Arc::clone(&flood.stop), Arc::clone(&flood.sent));
             tokio::spawn(async move {
                 let mut share = [0; 33];
                 while !stop.load(Ordering::Relaxed) {
                     let number = sent.fetch_add(1, Ordering::Relaxed);
                     share[..8].copy_from_slice(&number.to_be_bytes());
-                    share[32] = stranger as u8 + 1;
+                    share[32] = sender as u8 + 1;
                     let _ = client.unseal(&share).await;
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             });
         }
-        noise
+        flood
     }
 }
 
-impl Drop for Noise {
+impl Drop for ShareFlood {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 }
 
 /// Three holders each submit their share once, during a flood of invalid shares.
-async fn holders_open(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn unseal_during_flood(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let client = cluster.node(index)?.client();
-    let noise = Noise::start(&client);
-    until("the flood is running", SOON, async || {
-        let sent = noise.sent.load(Ordering::Relaxed);
+    let flood = ShareFlood::start(&client);
+    wait_until("the flood is running", WAIT_TIMEOUT, async || {
+        let sent = flood.sent.load(Ordering::Relaxed);
         ensure(sent > 200, || format!("{sent} sent"))
     })
     .await?;
@@ -77,7 +79,7 @@ async fn holders_open(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         ensure(!status.sealed || status.progress == progress, || {
             format!("after {progress} valid shares: {status:?}")
         })?;
-        tokio::time::sleep(HOLDERS_APART).await;
+        tokio::time::sleep(HOLDER_INTERVAL).await;
     }
     let status = client.seal_status().await.map_err(text)?;
     ensure(!status.sealed, || format!("{status:?}"))
@@ -86,9 +88,9 @@ async fn holders_open(cluster: &ServerCluster, index: usize) -> Outcome<()> {
 /// Invalid shares from the holders' own address do not disturb unsealing, on a member or on a
 /// joining node. Each holder submits only once.
 #[test]
-fn made_up_shares_count_for_nothing() {
+fn invalid_shares_do_not_disturb_unsealing() {
     run(
-        "strangers::invalid_shares_do_not_disturb_unsealing",
+        "strangers::invalid_shares_do_not_disturb",
         async |scenario| {
             let options = ServerOptions::new(1)?;
             let mut cluster =
@@ -97,54 +99,50 @@ fn made_up_shares_count_for_nothing() {
             let made_up = cluster.node(0)?.client().unseal(&[7; 33]).await;
             let code = made_up.err().map(|error| error.code());
             ensure(code == Some(Code::InvalidArgument), || format!("{code:?}"))?;
-            holders_open(&cluster, 0).await?;
-            scenario.say("the first node is unsealed");
+            unseal_during_flood(&cluster, 0).await?;
+            scenario.log("the first node is unsealed");
             let new = cluster.add_node().await?;
-            until("the new node found the cluster", SOON, async || {
+            wait_until("the new node found the cluster", WAIT_TIMEOUT, async || {
                 let status = cluster.node(new)?.status().await.map_err(text)?;
                 ensure(status.threshold == 3, || format!("{status:?}"))
             })
             .await?;
-            holders_open(&cluster, new).await?;
-            cluster.wait_complete().await
+            unseal_during_flood(&cluster, new).await?;
+            cluster.wait_converged().await
         },
     );
 }
 
 /// Right after init, a script submits each share once to each node in turn. No share is lost.
 #[test]
-fn a_loop_opens_node_after_node() {
-    run(
-        "strangers::nodes_unseal_in_sequence_without_retries",
-        async |scenario| {
-            let options = ServerOptions::new(3)?;
-            let mut cluster =
-                ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            cluster.init(5, 3).await?;
-            for node in &cluster.nodes {
-                let client = node.client().with_retry_window(Duration::ZERO);
-                let mut sealed = true;
-                for share in cluster.keys()?.quorum() {
-                    let given = client.unseal(share).await;
-                    sealed = given
-                        .map_err(|error| format!("{}: {error}", node.name))?
-                        .sealed;
-                }
-                ensure(!sealed, || format!("{} is sealed", node.name))?;
+fn nodes_unseal_in_sequence_without_retries() {
+    run("strangers::nodes_unseal_in_sequence", async |scenario| {
+        let options = ServerOptions::new(3)?;
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        cluster.init(5, 3).await?;
+        for node in &cluster.nodes {
+            let client = node.client().with_retry_window(Duration::ZERO);
+            let mut sealed = true;
+            for share in cluster.keys()?.quorum() {
+                let submitted = client.unseal(share).await;
+                sealed = submitted
+                    .map_err(|error| format!("{}: {error}", node.name))?
+                    .sealed;
             }
-            cluster.wait_complete().await
-        },
-    );
+            ensure(!sealed, || format!("{} is sealed", node.name))?;
+        }
+        cluster.wait_converged().await
+    });
 }
 
 /// A new node with the name of a live member is rejected and reports why. Once that member is dead,
 /// the new node replaces it.
 #[test]
-fn a_copied_name_throws_nobody_out() {
+fn duplicate_name_does_not_evict_a_live_member() {
     run(
-        "strangers::duplicate_name_does_not_evict_a_live_member",
+        "strangers::duplicate_name_does_not_evict",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let victim = cluster.standby().await?;
             let name = cluster.node(victim)?.name.clone();
             let before = cluster.member(victim).await?;
@@ -152,14 +150,14 @@ fn a_copied_name_throws_nobody_out() {
             cluster.node_mut(copy)?.name = name.clone();
             cluster.restart(copy).await?;
             let client = cluster.node(copy)?.client();
-            let mut refused = None;
+            let mut error = None;
             for share in cluster.keys()?.quorum() {
-                refused = client.unseal(share).await.err();
+                error = client.unseal(share).await.err();
             }
-            let refused = refused.ok_or("the copy joined")?;
+            let error = error.ok_or("the copy joined")?;
             ensure(
-                refused.reason() == Some("JOIN_REFUSED") && refused.to_string().contains(&name),
-                || format!("{refused}"),
+                error.reason() == Some("JOIN_REFUSED") && error.to_string().contains(&name),
+                || format!("{error}"),
             )?;
             let status = client.seal_status().await.map_err(text)?;
             ensure(status.join_error.contains(&name), || format!("{status:?}"))?;
@@ -174,18 +172,22 @@ fn a_copied_name_throws_nobody_out() {
             victim_at
                 .wait_health("tenure.ready", Health::Serving)
                 .await?;
-            make(&cluster.root_at(victim)?, wish("through-the-living")).await?;
+            create_token(
+                &cluster.root_at(victim)?,
+                token_request("through-the-living"),
+            )
+            .await?;
             let active = cluster.wait_active().await?;
             let log = cluster.node_mut(active)?.process()?.stderr().to_owned();
             let log = std::fs::read_to_string(log).map_err(text)?;
             ensure(log.contains("claims the name of a member"), || {
                 "the leader logged no warning".into()
             })?;
-            scenario.say("the live member was kept");
+            scenario.log("the live member was kept");
 
             cluster.node_mut(victim)?.kill();
             cluster.unseal(copy).await?;
-            until("it replaces the dead one", SOON, async || {
+            wait_until("it replaces the dead one", WAIT_TIMEOUT, async || {
                 let members = cluster.members().await?.members;
                 let is_gone = members
                     .iter()
@@ -206,13 +208,13 @@ async fn challenge(scenario: &Scenario, cluster: &ServerCluster, index: usize) -
     let address = cluster.node(index)?.peer.to_string();
     let joined = peers.join_channel(&address, JoinPin::Unpinned).await;
     let (channel, _) = joined.map_err(text)?;
-    let given = JoinServiceClient::new(channel)
+    let challenge_data = JoinServiceClient::new(channel)
         .challenge(ChallengeRequest {})
         .await;
-    let given = given.map_err(text)?.into_inner().challenge;
+    let challenge_data = challenge_data.map_err(text)?.into_inner().challenge;
     // The first byte is the format version.
-    let given = JoinChallenge::decode(given.slice(1..)).map_err(text)?;
-    let stored = StoredRootKey::from_bytes(&given.provider_key).ok_or("no sealed key")?;
+    let challenge_data = JoinChallenge::decode(challenge_data.slice(1..)).map_err(text)?;
+    let stored = StoredRootKey::from_bytes(&challenge_data.provider_key).ok_or("no sealed key")?;
     let key = Secret::new([7; 32]);
     open_stored(&key, &stored.sealed).map_err(text)
 }
@@ -221,20 +223,22 @@ async fn challenge(scenario: &Scenario, cluster: &ServerCluster, index: usize) -
 /// between nodes, so it is not the root key. Such a node can still join, with a warning, unless a
 /// join token is required.
 #[test]
-fn the_stored_root_key_is_for_members() {
+fn join_challenge_does_not_reveal_the_root_key() {
     run(
-        "strangers::join_challenge_does_not_reveal_the_root_key",
+        "strangers::join_challenge_does_not_reveal",
         async |scenario| {
             let options = with_key_file(scenario.dir(), 2)?;
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-            found(&mut cluster).await?;
-            cluster.wait_complete().await?;
-            let given = [
+            init_auto_unsealed(&mut cluster).await?;
+            cluster.wait_converged().await?;
+            let challenge_data = [
                 challenge(scenario, &cluster, 0).await?,
                 challenge(scenario, &cluster, 1).await?,
             ];
-            ensure(given[0] != given[1], || "both nodes returned the same key".into())?;
+            ensure(challenge_data[0] != challenge_data[1], || {
+                "both nodes returned the same key".into()
+            })?;
             let log = cluster.node_mut(0)?.process()?.stderr().to_owned();
             let log = std::fs::read_to_string(log).map_err(text)?;
             ensure(
@@ -246,9 +250,9 @@ fn the_stored_root_key_is_for_members() {
             for index in 0..2 {
                 cluster.restart(index).await?;
             }
-            cluster.wait_complete().await?;
+            cluster.wait_converged().await?;
             let new = cluster.add_node().await?;
-            until("the new node is rejected", SOON, async || {
+            wait_until("the new node is rejected", WAIT_TIMEOUT, async || {
                 let status = cluster.node(new)?.status().await.map_err(text)?;
                 ensure(status.join_error.contains("join token"), || {
                     format!("{status:?}")
@@ -260,7 +264,7 @@ fn the_stored_root_key_is_for_members() {
             let peers = vec![cluster.node(0)?.peer.to_string()];
             let client = cluster.node(new)?.client();
             client.join(&peers, Some(&token)).await.map_err(text)?;
-            cluster.wait_complete().await
+            cluster.wait_converged().await
         },
     );
 }

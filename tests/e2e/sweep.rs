@@ -12,12 +12,12 @@ use tenure_tests::server_cluster::{Outcome, ServerOptions};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::{ensure, make, raw, run, start, text, wish};
+use crate::{create_token, ensure, raw, run, start, text, token_request};
 
 /// Methods that would change the node or the cluster itself.
-const NOT_SWEPT: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
+const SKIPPED_METHODS: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
 /// Methods that need no token.
-const OPEN: [&str; 5] = ["GetSealStatus", "Init", "Unseal", "Join", "Login"];
+const UNAUTHENTICATED_METHODS: [&str; 5] = ["GetSealStatus", "Init", "Unseal", "Join", "Login"];
 
 /// Catches bugs such as a panic when slicing a path, or a missing authorization check.
 #[test]
@@ -26,12 +26,12 @@ fn every_field_of_every_rpc() {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
-        let (kept, _) = make(&cluster.client()?, wish("kept")).await?;
-        let mut nobody = wish("nobody");
-        nobody.policies = vec!["sweep-has-none".to_owned()];
-        nobody.no_default_policy = true;
-        nobody.no_parent = true;
-        let (nobody, _) = make(&cluster.client()?, nobody).await?;
+        let (valid_token, _) = create_token(&cluster.client()?, token_request("kept")).await?;
+        let mut unprivileged = token_request("nobody");
+        unprivileged.policies = vec!["sweep-has-none".to_owned()];
+        unprivileged.no_default_policy = true;
+        unprivileged.no_parent = true;
+        let (unprivileged, _) = create_token(&cluster.client()?, unprivileged).await?;
         let mut faults = Vec::new();
         let mut calls = 0;
         for index in [active, standby] {
@@ -41,21 +41,22 @@ fn every_field_of_every_rpc() {
                 let root = CreateTokenRequest {
                     policies: vec!["root".to_owned()],
                     no_parent: true,
-                    ..wish("root")
+                    ..token_request("root")
                 };
-                let (root, _) = make(&cluster.client()?, root).await?;
-                for (what, message) in messages(&input) {
+                let (root, _) = create_token(&cluster.client()?, root).await?;
+                for (label, message) in messages(&input) {
                     calls += 1;
-                    let what = format!("{path} {what}");
+                    let label = format!("{path} {label}");
                     let bytes = message.encode_to_vec();
                     let root = raw::call(&channel, &path, bytes.clone(), Some(root.expose()));
                     let root = root.await;
-                    let nobody = raw::call(&channel, &path, bytes, Some(nobody.expose())).await;
-                    faults.extend(has_no_right(&path, &what, &root, &nobody).err());
-                    faults.extend(is_clear(&what, &root).err());
+                    let unprivileged =
+                        raw::call(&channel, &path, bytes, Some(unprivileged.expose())).await;
+                    faults.extend(check_denied(&path, &label, &root, &unprivileged).err());
+                    faults.extend(check_no_server_error(&label, &root).err());
                 }
             }
-            outlived(&channel).await?;
+            check_responds(&channel).await?;
         }
         ensure(calls > 1_000, || format!("only {calls} messages"))?;
         ensure(faults.is_empty(), || {
@@ -63,8 +64,8 @@ fn every_field_of_every_rpc() {
             faults.join("\n")
         })?;
         for node in &mut cluster.nodes {
-            ensure(node.runs(), || format!("{} died", node.name))?;
-            node.accepts(&kept).await?;
+            ensure(node.is_running(), || format!("{} died", node.name))?;
+            node.ensure_accepts(&valid_token).await?;
             let log = std::fs::read_to_string(node.process()?.stderr()).map_err(text)?;
             ensure(!log.contains("panicked"), || {
                 format!("{} panicked", node.name)
@@ -75,20 +76,20 @@ fn every_field_of_every_rpc() {
 }
 
 /// Checks that the node still responds.
-async fn outlived(channel: &Channel) -> Outcome<()> {
+async fn check_responds(channel: &Channel) -> Outcome<()> {
     let path = "/tenure.v1.SealService/GetSealStatus";
-    let answer = raw::call(channel, path, Vec::new(), None).await;
-    answer.map(drop).map_err(text)
+    let result = raw::call(channel, path, Vec::new(), None).await;
+    result.map(drop).map_err(text)
 }
 
 /// Checks that a call succeeded, or failed without effect with a client error and Tenure's error
 /// details.
-fn is_clear(what: &str, answer: &Result<Bytes, Status>) -> Outcome<()> {
-    let Err(status) = answer else {
+fn check_no_server_error(label: &str, result: &Result<Bytes, Status>) -> Outcome<()> {
+    let Err(status) = result else {
         return Ok(());
     };
-    let (reason, applied) = raw::details(status).map_err(|why| format!("{what}: {why}"))?;
-    let fits = matches!(
+    let (reason, applied) = raw::details(status).map_err(|error| format!("{label}: {error}"))?;
+    let is_expected = matches!(
         status.code(),
         Code::InvalidArgument
             | Code::NotFound
@@ -100,10 +101,10 @@ fn is_clear(what: &str, answer: &Result<Bytes, Status>) -> Outcome<()> {
             | Code::ResourceExhausted
     );
     ensure(
-        fits && applied == "no" && !status.message().is_empty(),
+        is_expected && applied == "no" && !status.message().is_empty(),
         || {
             format!(
-                "{what}: {:?} {reason} applied={applied}: {}",
+                "{label}: {:?} {reason} applied={applied}: {}",
                 status.code(),
                 status.message()
             )
@@ -113,20 +114,23 @@ fn is_clear(what: &str, answer: &Result<Bytes, Status>) -> Outcome<()> {
 
 /// Checks that a token without policies is denied, unless the message is invalid regardless of
 /// state.
-fn has_no_right(
+fn check_denied(
     path: &str,
-    what: &str,
+    label: &str,
     root: &Result<Bytes, Status>,
-    nobody: &Result<Bytes, Status>,
+    unprivileged: &Result<Bytes, Status>,
 ) -> Outcome<()> {
-    if OPEN.iter().any(|name| path.ends_with(&format!("/{name}"))) {
+    if UNAUTHENTICATED_METHODS
+        .iter()
+        .any(|name| path.ends_with(&format!("/{name}")))
+    {
         return Ok(());
     }
-    let code = |answer: &Result<Bytes, Status>| answer.as_ref().err().map(Status::code);
-    let is_wrong = code(root) == Some(Code::InvalidArgument) && code(nobody) == code(root);
+    let code = |result: &Result<Bytes, Status>| result.as_ref().err().map(Status::code);
+    let is_wrong = code(root) == Some(Code::InvalidArgument) && code(unprivileged) == code(root);
     ensure(
-        is_wrong || code(nobody) == Some(Code::PermissionDenied),
-        || format!("{what}, without a policy: {:?}", code(nobody)),
+        is_wrong || code(unprivileged) == Some(Code::PermissionDenied),
+        || format!("{label}, without a policy: {:?}", code(unprivileged)),
     )
 }
 
@@ -140,7 +144,7 @@ fn methods() -> Outcome<Vec<(String, MessageDescriptor)>> {
         }
         for method in service.methods() {
             let streams = method.is_client_streaming() || method.is_server_streaming();
-            if !streams && !NOT_SWEPT.contains(&method.name()) {
+            if !streams && !SKIPPED_METHODS.contains(&method.name()) {
                 let path = format!("/{}/{}", service.full_name(), method.name());
                 methods.push((path, method.input()));
             }
@@ -162,7 +166,7 @@ fn messages(input: &MessageDescriptor) -> Vec<(String, DynamicMessage)> {
     }
     let mut all = vec![("empty".to_owned(), bare.clone())];
     for field in input.fields() {
-        for (name, value) in worst_of_field(&field) {
+        for (name, value) in extreme_field_values(&field) {
             for (base, message) in [("alone", &bare), ("among others", &filled)] {
                 let mut message = message.clone();
                 message.set_field(&field, value.clone());
@@ -173,13 +177,13 @@ fn messages(input: &MessageDescriptor) -> Vec<(String, DynamicMessage)> {
     all
 }
 
-fn worst_of_field(field: &FieldDescriptor) -> Vec<(String, Value)> {
+fn extreme_field_values(field: &FieldDescriptor) -> Vec<(String, Value)> {
     if field.is_map() {
         let Kind::Message(entry) = field.kind() else {
             return Vec::new();
         };
-        let values = worst(&entry.map_entry_value_field().kind());
-        let keys = worst(&entry.map_entry_key_field().kind());
+        let values = extreme_values(&entry.map_entry_value_field().kind());
+        let keys = extreme_values(&entry.map_entry_key_field().kind());
         let pair = |key: Value, value| match key {
             Value::String(key) => Some(Value::Map([(MapKey::String(key), value)].into())),
             _ => None,
@@ -196,7 +200,7 @@ fn worst_of_field(field: &FieldDescriptor) -> Vec<(String, Value)> {
         });
         return bad_keys.chain(bad_values).collect();
     }
-    let values = worst(&field.kind());
+    let values = extreme_values(&field.kind());
     if !field.is_list() {
         return values;
     }
@@ -211,10 +215,10 @@ fn worst_of_field(field: &FieldDescriptor) -> Vec<(String, Value)> {
     single.chain(many).collect()
 }
 
-fn worst(kind: &Kind) -> Vec<(String, Value)> {
+fn extreme_values(kind: &Kind) -> Vec<(String, Value)> {
     let named = |value: Value| (format!("{value:?}"), value);
     match kind {
-        Kind::String => texts(),
+        Kind::String => extreme_strings(),
         Kind::Bytes => [0, 1, 1 << 20]
             .map(|size| {
                 (
@@ -248,7 +252,7 @@ fn worst(kind: &Kind) -> Vec<(String, Value)> {
     }
 }
 
-fn texts() -> Vec<(String, Value)> {
+fn extreme_strings() -> Vec<(String, Value)> {
     let named = |name: &str, text: String| (name.to_owned(), Value::String(text));
     let mut all = vec![
         named("empty", String::new()),

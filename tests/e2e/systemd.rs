@@ -1,7 +1,7 @@
 //! The server and the agent report their state to systemd.
 
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, SOON, tenure_binary};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary};
 use tenure_tests::{Process, Scenario};
 use tokio::net::{TcpStream, UnixDatagram};
 
@@ -51,7 +51,7 @@ async fn check_notifications(
     let socket = UnixDatagram::bind(&path).map_err(text)?;
     let expect = async |prefix: &str| {
         let mut buffer = [0; 128];
-        let received = tokio::time::timeout(SOON, socket.recv(&mut buffer)).await;
+        let received = tokio::time::timeout(WAIT_TIMEOUT, socket.recv(&mut buffer)).await;
         let length = received
             .map_err(|_| format!("no {prefix}"))?
             .map_err(text)?;
@@ -74,6 +74,6 @@ async fn check_notifications(
     expect("READY=1").await?;
     process.terminate();
     expect("STOPPING=1").await?;
-    let status = process.wait_exit(SOON)?;
+    let status = process.wait_exit(WAIT_TIMEOUT)?;
     ensure(status.success(), || format!("exited with {status}"))
 }

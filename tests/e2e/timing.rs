@@ -10,28 +10,28 @@ use tenure_tests::server_cluster::{Outcome, ServerOptions};
 use tenure_tests::{Random, scale};
 use tonic::transport::Channel;
 
-use crate::{ensure, make, raw, run, start, text, wish};
+use crate::{create_token, ensure, raw, run, start, text, token_request};
 
 /// Calls of each kind per trial, at scale 1.
 const SAMPLES: usize = 2_000;
 /// A difference counts only if this many trials all show it, which happens by chance once in 10⁶
 /// runs.
-const LOOKS: usize = 3;
+const TRIALS: usize = 3;
 /// A trial shows a difference if the rank test's |z| exceeds this (p < 0.01).
 const Z_MAX: f64 = 2.576;
 
 /// Two calls that differ only in whether their target exists.
 struct Pair {
-    what: &'static str,
+    label: &'static str,
     method: &'static str,
-    there: Bytes,
+    present: Bytes,
     absent: Bytes,
 }
 
 /// G19. Fails if, for example, an unauthorized write checks whether its path exists before it is
 /// denied.
 #[test]
-fn times_do_not_tell_what_is_there() {
+fn timing_does_not_reveal_existence() {
     run(
         "timing::timing_does_not_reveal_existence",
         async |scenario| {
@@ -46,26 +46,26 @@ fn times_do_not_tell_what_is_there() {
             let data = format!(r#"{{"k":"{}"}}"#, "v".repeat(50_000));
             let secret = write("known/aaaaaaaa", &data);
             client.write(secret).await.map_err(text)?;
-            let (_, accessor) = make(&client, wish("somebody")).await?;
-            let (stranger, _) = make(&client, wish("stranger")).await?;
+            let (_, accessor) = create_token(&client, token_request("somebody")).await?;
+            let (unauthorized, _) = create_token(&client, token_request("stranger")).await?;
 
             let channel = raw::channel(&cluster, 0)?;
             let mut random = Random::new(scenario.seed);
             for pair in pairs(&accessor) {
                 let mut scores = Vec::new();
-                for _ in 0..LOOKS {
-                    let token = stranger.expose();
-                    let (there, absent) = look(&channel, token, &pair, &mut random).await?;
-                    scores.push(rank_score(&there, &absent));
+                for _ in 0..TRIALS {
+                    let token = unauthorized.expose();
+                    let (present, absent) = run_trial(&channel, token, &pair, &mut random).await?;
+                    scores.push(rank_score(&present, &absent));
                     if scores.last().is_some_and(|z: &f64| z.abs() <= Z_MAX) {
                         break;
                     }
                 }
-                scenario.say(format!("{}: z = {scores:.2?}", pair.what));
+                scenario.log(format!("{}: z = {scores:.2?}", pair.label));
                 let same_sign = scores.iter().all(|z| *z > 0.0) || scores.iter().all(|z| *z < 0.0);
-                let told = scores.len() == LOOKS && scores.iter().all(|z| z.abs() > Z_MAX);
-                ensure(!(told && same_sign), || {
-                    format!("{}: timing reveals existence: z = {scores:.2?}", pair.what)
+                let significant = scores.len() == TRIALS && scores.iter().all(|z| z.abs() > Z_MAX);
+                ensure(!(significant && same_sign), || {
+                    format!("{}: timing reveals existence: z = {scores:.2?}", pair.label)
                 })?;
             }
             Ok(())
@@ -92,11 +92,11 @@ fn pairs(accessor: &str) -> Vec<Pair> {
     const READ: &str = "/tenure.v1.SecretsService/Read";
     const WRITE: &str = "/tenure.v1.SecretsService/Write";
     const LOOKUP: &str = "/tenure.v1.TokenService/LookupAccessor";
-    let (there, absent) = (read("known/aaaaaaaa"), read("known/bbbbbbbb"));
+    let (present, absent) = (read("known/aaaaaaaa"), read("known/bbbbbbbb"));
     let elsewhere = read("other/aaaaaaaa");
     vec![
-        pair("a secret, read", READ, &there, &absent),
-        pair("a mount, read", READ, &there, &elsewhere),
+        pair("a secret, read", READ, &present, &absent),
+        pair("a mount, read", READ, &present, &elsewhere),
         pair(
             "a secret, written",
             WRITE,
@@ -112,41 +112,45 @@ fn pairs(accessor: &str) -> Vec<Pair> {
     ]
 }
 
-fn pair<M: Message>(what: &'static str, method: &'static str, there: &M, absent: &M) -> Pair {
+fn pair<M: Message>(label: &'static str, method: &'static str, present: &M, absent: &M) -> Pair {
     Pair {
-        what,
+        label,
         method,
-        there: there.encode_to_vec().into(),
+        present: present.encode_to_vec().into(),
         absent: absent.encode_to_vec().into(),
     }
 }
 
 /// Times both calls in random order over one connection.
-async fn look(
+async fn run_trial(
     channel: &Channel,
     token: &str,
     pair: &Pair,
     random: &mut Random,
 ) -> Outcome<(Vec<Duration>, Vec<Duration>)> {
-    let (mut there, mut absent) = (Vec::new(), Vec::new());
+    let (mut present, mut absent) = (Vec::new(), Vec::new());
     let samples = SAMPLES * scale();
-    while there.len() < samples || absent.len() < samples {
-        let is_there = random.below(2) == 0;
-        let message = if is_there { &pair.there } else { &pair.absent };
-        let began = Instant::now();
-        let answer = raw::call(channel, pair.method, message.clone(), Some(token)).await;
-        let took = began.elapsed();
-        let code = answer.err().map(|status| status.code());
+    while present.len() < samples || absent.len() < samples {
+        let is_present = random.below(2) == 0;
+        let message = if is_present {
+            &pair.present
+        } else {
+            &pair.absent
+        };
+        let started = Instant::now();
+        let result = raw::call(channel, pair.method, message.clone(), Some(token)).await;
+        let took = started.elapsed();
+        let code = result.err().map(|status| status.code());
         ensure(code == Some(tonic::Code::PermissionDenied), || {
-            format!("{}: {code:?}", pair.what)
+            format!("{}: {code:?}", pair.label)
         })?;
-        if is_there {
-            there.push(took);
+        if is_present {
+            present.push(took);
         } else {
             absent.push(took);
         }
     }
-    Ok((there, absent))
+    Ok((present, absent))
 }
 
 /// Returns the z-score of the Mann-Whitney U test. Equal times are rare, so ties are not corrected

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use tenure_tests::Process;
 use tenure_tests::ports::free_address;
-use tenure_tests::server_cluster::{Outcome, SOON, tenure_binary, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until};
 
 use crate::{ensure, run, run_with_input, text};
 
@@ -25,20 +25,23 @@ struct Step<'a> {
 
 /// Also fails if the page marks a difference from OpenBao without explaining it.
 #[test]
-fn what_tutorials_type_is_answered_as_they_say() {
-    run("token_commands::token_commands_match_the_documented_output", async |scenario| {
-        let steps = steps(PAGE)?;
-        ensure(steps.len() > 35, || format!("{} commands", steps.len()))?;
-        differences_have_reasons(&steps)?;
-        let program = tenure_binary()?;
-        follow(&steps, &program, &scenario.dir().join("tenure"), false).await?;
-        if let Some(bao) = std::env::var_os(BAO) {
-            let folder = scenario.dir().join("openbao");
-            follow(&steps, &PathBuf::from(bao), &folder, true).await?;
-            scenario.say("OpenBao's output matches too");
-        }
-        Ok(())
-    });
+fn token_commands_match_the_documented_output() {
+    run(
+        "token_commands::token_commands_match_the",
+        async |scenario| {
+            let steps = steps(PAGE)?;
+            ensure(steps.len() > 35, || format!("{} commands", steps.len()))?;
+            differences_have_reasons(&steps)?;
+            let program = tenure_binary()?;
+            follow(&steps, &program, &scenario.dir().join("tenure"), false).await?;
+            if let Some(bao) = std::env::var_os(BAO) {
+                let dir = scenario.dir().join("openbao");
+                follow(&steps, &PathBuf::from(bao), &dir, true).await?;
+                scenario.log("OpenBao's output matches too");
+            }
+            Ok(())
+        },
+    );
 }
 
 /// The commands in the ```` ```diff ```` blocks of a page.
@@ -79,7 +82,7 @@ fn differences_have_reasons(steps: &[Step<'_>]) -> Outcome<()> {
 }
 
 /// Runs the commands against a dev server that `program` starts.
-async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool) -> Outcome<()> {
+async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_openbao: bool) -> Outcome<()> {
     std::fs::create_dir_all(home).map_err(text)?;
     let address = free_address();
     let mut server = tenure_tests::command(program);
@@ -87,7 +90,7 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool)
         .args(["server", "-dev", &format!("-dev-listen-address={address}")])
         .env("HOME", home);
     let mut server = Process::spawn(server, home, "server").map_err(text)?;
-    let shell = |line: &str, kept: &[(&str, String)]| {
+    let shell = |line: &str, variables: &[(&str, String)]| {
         let mut command = tenure_tests::command("bash");
         command
             .args([
@@ -99,24 +102,28 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool)
             .env("HOME", home)
             .env("PROGRAM", program)
             .env("VAULT_ADDR", format!("http://{address}"))
-            .envs(kept.iter().map(|(name, value)| (name, value)));
+            .envs(variables.iter().map(|(name, value)| (name, value)));
         run_with_input(&mut command, "")
     };
-    until("the server has stored its token", SOON, async || {
-        let looked = shell("tenure token lookup", &[])?;
-        ensure(looked.status.success(), || format!("{looked:?}"))
-    })
+    wait_until(
+        "the server has stored its token",
+        WAIT_TIMEOUT,
+        async || {
+            let lookup = shell("tenure token lookup", &[])?;
+            ensure(lookup.status.success(), || format!("{lookup:?}"))
+        },
+    )
     .await?;
 
-    let mut kept = [("TOKEN", String::new()), ("ACCESSOR", String::new())];
+    let mut variables = [("TOKEN", String::new()), ("ACCESSOR", String::new())];
     for step in steps {
-        let output = shell(step.command, &kept)?;
+        let output = shell(step.command, &variables)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         let printed: Vec<&str> = printed
             .lines()
             .filter(|line| !line.trim().is_empty())
             .collect();
-        let wrong = |why: &str| format!("$ {}\n{}\n{why}", step.command, printed.join("\n"));
+        let wrong = |reason: &str| format!("$ {}\n{}\n{reason}", step.command, printed.join("\n"));
         let code = output.status.code();
         ensure(code == Some(step.exit), || {
             wrong(&format!("exits {code:?}"))
@@ -129,43 +136,43 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool)
                 _ => continue,
             };
             if let Some(value) = words.next().filter(|value| *value != "n/a") {
-                kept[at].1 = value.to_owned();
+                variables[at].1 = value.to_owned();
             }
         }
         // OpenBao's error messages differ, so compare only the exit code.
-        if is_other && step.exit != 0 {
+        if is_openbao && step.exit != 0 {
             continue;
         }
-        let wanted: Vec<String> = (step.lines.iter())
-            .filter(|line| !(is_other && line.starts_with('+')))
+        let expected: Vec<String> = (step.lines.iter())
+            .filter(|line| !(is_openbao && line.starts_with('+')))
             .map(|line| {
-                if is_other {
-                    of_openbao(&line[1..])
+                if is_openbao {
+                    for_openbao(&line[1..])
                 } else {
                     line[1..].to_owned()
                 }
             })
             .collect();
-        ensure(wanted.len() == printed.len(), || {
+        ensure(expected.len() == printed.len(), || {
             wrong("has a different number of lines")
         })?;
-        for (wanted, line) in wanted.iter().zip(&printed) {
-            ensure(is_like(wanted, line), || {
-                wrong(&format!("does not match {wanted:?}"))
+        for (expected, line) in expected.iter().zip(&printed) {
+            ensure(matches_pattern(expected, line), || {
+                wrong(&format!("does not match {expected:?}"))
             })?;
         }
     }
     ensure(server.exited().is_none(), || "the server exited".into())?;
     server.terminate();
-    server.wait_exit(SOON).map(drop)?;
+    server.wait_exit(WAIT_TIMEOUT).map(drop)?;
     // A clean shutdown logs no errors.
     let log = std::fs::read_to_string(server.stderr()).map_err(text)?;
-    ensure(is_other || !log.contains("ERROR"), || log)
+    ensure(is_openbao || !log.contains("ERROR"), || log)
 }
 
 /// Adapts an expected line for OpenBao, which has different token prefixes and rounds remaining
 /// TTLs.
-fn of_openbao(line: &str) -> String {
+fn for_openbao(line: &str) -> String {
     let line = line.replace("hvs.", "s.").replace("hvb.", "b.");
     match line.split_once(" ttl ").or_else(|| line.split_once("ttl ")) {
         Some(("", rest)) if rest.contains(ANY) => format!("ttl {ANY}"),
@@ -174,10 +181,10 @@ fn of_openbao(line: &str) -> String {
 }
 
 /// Returns whether a line matches a pattern from the page, ignoring column widths.
-fn is_like(wanted: &str, line: &str) -> bool {
-    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let (wanted, line) = (words(wanted), words(line));
-    let mut parts = wanted.split(ANY);
+fn matches_pattern(expected: &str, line: &str) -> bool {
+    let normalize = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let (expected, line) = (normalize(expected), normalize(line));
+    let mut parts = expected.split(ANY);
     let Some(mut rest) = parts.next().and_then(|start| line.strip_prefix(start)) else {
         return false;
     };
@@ -199,22 +206,22 @@ fn is_like(wanted: &str, line: &str) -> bool {
 }
 
 #[test]
-fn lines_are_like_the_pages() {
-    for (wanted, line) in [
+fn wildcard_patterns_match_lines() {
+    for (expected, line) in [
         ("ttl   9h59m…s", "ttl 9h59m59s"),
         ("id hvs.…", "id     hvs.abc"),
         ("a", "a"),
         ("* …olicy \"x\" is…", "  * policy \"x\" isn't there"),
     ] {
-        assert!(is_like(wanted, line), "{wanted}");
+        assert!(matches_pattern(expected, line), "{expected}");
     }
-    for (wanted, line) in [
+    for (expected, line) in [
         ("ttl 9h59m…s", "ttl 10h"),
         ("accessor …", "accessor"),
         ("a", "a b"),
         ("id hvs.…", "id hvb.abc"),
         ("…b", "ba"),
     ] {
-        assert!(!is_like(wanted, line), "{wanted}");
+        assert!(!matches_pattern(expected, line), "{expected}");
     }
 }

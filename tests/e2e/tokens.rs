@@ -9,29 +9,29 @@ use tenure_client::{Client, Code, Error, Secret};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
-use crate::{ALL, ensure, make, run, seconds, start, text, three, wish};
+use crate::{ALL, create_token, ensure, run, seconds, start, text, three_nodes, token_request};
 
 fn batch(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
         r#type: TokenType::Batch.into(),
-        ..wish(name)
+        ..token_request(name)
     }
 }
 
 /// Checks that a call failed with this code and reason.
-fn refused<T>(what: &str, code: Code, reason: &str, answer: Result<T, Error>) -> Outcome<()> {
-    match answer {
-        Ok(_) => Err(format!("{what}: unexpectedly succeeded")),
+fn ensure_error<T>(label: &str, code: Code, reason: &str, result: Result<T, Error>) -> Outcome<()> {
+    match result {
+        Ok(_) => Err(format!("{label}: unexpectedly succeeded")),
         Err(error) if error.code() == code && error.reason() == Some(reason) => Ok(()),
-        Err(error) => Err(format!("{what}: {error:?}")),
+        Err(error) => Err(format!("{label}: {error:?}")),
     }
 }
 
-async fn everywhere(cluster: &ServerCluster, token: &Secret, lives: bool) -> Outcome<()> {
+async fn check_on_all_nodes(cluster: &ServerCluster, token: &Secret, valid: bool) -> Outcome<()> {
     for node in &cluster.nodes {
-        match lives {
-            true => node.accepts(token).await?,
-            false => node.refuses(token).await?,
+        match valid {
+            true => node.ensure_accepts(token).await?,
+            false => node.ensure_rejects(token).await?,
         }
     }
     Ok(())
@@ -40,24 +40,24 @@ async fn everywhere(cluster: &ServerCluster, token: &Secret, lives: bool) -> Out
 /// A batch token created through any node works on all of them. It is invalid everywhere as soon as
 /// its parent's revocation is acknowledged.
 #[test]
-fn batch_tokens_live_and_die_on_every_node() {
-    run("tokens::batch_token_lifecycle_on_every_node", async |scenario| {
-        let mut cluster = three(scenario).await?;
+fn batch_token_lifecycle_on_every_node() {
+    run("tokens::batch_token_lifecycle_on", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
         for index in ALL {
             let root = cluster.root_at(index)?;
-            let (parent, _) = make(&root, wish("parent")).await?;
-            let maker = cluster.node(index)?.client_of(&parent);
-            let (child, accessor) = make(&maker, batch("child")).await?;
+            let (parent, _) = create_token(&root, token_request("parent")).await?;
+            let maker = cluster.node(index)?.client_with_token(&parent);
+            let (child, accessor) = create_token(&maker, batch("child")).await?;
             ensure(accessor.is_empty(), || "it has an accessor".into())?;
             let orphan = CreateTokenRequest {
                 orphan: true,
                 ..batch("orphan")
             };
-            let (orphan, _) = make(&root, orphan).await?;
-            everywhere(&cluster, &child, true).await?;
-            everywhere(&cluster, &orphan, true).await?;
+            let (orphan, _) = create_token(&root, orphan).await?;
+            check_on_all_nodes(&cluster, &child, true).await?;
+            check_on_all_nodes(&cluster, &orphan, true).await?;
             // The batch token can write through another node.
-            let elsewhere = cluster.node((index + 1) % 3)?.client_of(&child);
+            let elsewhere = cluster.node((index + 1) % 3)?.client_with_token(&child);
             let grant = || GrantLeaseRequest {
                 path: format!("batch/{index}"),
                 ttl: seconds(36_000),
@@ -67,53 +67,53 @@ fn batch_tokens_live_and_die_on_every_node() {
             let lease = elsewhere.grant_lease(grant()).await.map_err(text)?;
             let again = elsewhere.grant_lease(grant()).await.map_err(text)?;
             ensure(again.lease_id == lease.lease_id, || "granted twice".into())?;
-            let life = lease.lease_duration.map_or(0, |life| life.seconds);
-            ensure(life <= 3600, || format!("a lease of {life} s"))?;
+            let ttl = lease.lease_duration.map_or(0, |ttl| ttl.seconds);
+            ensure(ttl <= 3600, || format!("a lease of {ttl} s"))?;
             let failed = Code::FailedPrecondition;
-            for (what, answer) in [
+            for (label, response) in [
                 ("renewal", elsewhere.renew_self(None).await.map(drop)),
                 ("revocation", elsewhere.revoke_self().await.map(drop)),
                 ("revoke-orphan", root.revoke_orphan(&child).await.map(drop)),
             ] {
-                refused(what, failed, "BATCH_TOKEN", answer)?;
+                ensure_error(label, failed, "BATCH_TOKEN", response)?;
             }
-            let answer = elsewhere.create_token(wish("grandchild")).await;
-            refused("a child", failed, "BATCH_PARENT", answer)?;
+            let response = elsewhere.create_token(token_request("grandchild")).await;
+            ensure_error("a child", failed, "BATCH_PARENT", response)?;
             let write = WriteRequest {
                 path: "cubbyhole/a".to_owned(),
                 data: b"{\"a\":1}".to_vec(),
                 ..WriteRequest::default()
             };
             let written = elsewhere.write(write).await;
-            refused("cubbyhole", failed, "BATCH_TOKEN", written)?;
+            ensure_error("cubbyhole", failed, "BATCH_TOKEN", written)?;
             root.revoke_token(&parent).await.map_err(text)?;
-            everywhere(&cluster, &child, false).await?;
-            everywhere(&cluster, &orphan, true).await?;
+            check_on_all_nodes(&cluster, &child, false).await?;
+            check_on_all_nodes(&cluster, &orphan, true).await?;
             for node in ALL {
-                let looked = cluster.root_at(node)?.lookup_lease(&lease.lease_id).await;
-                refused("its lease", Code::NotFound, "LEASE_NOT_FOUND", looked)?;
+                let lookup = cluster.root_at(node)?.lookup_lease(&lease.lease_id).await;
+                ensure_error("its lease", Code::NotFound, "LEASE_NOT_FOUND", lookup)?;
             }
         }
         // A batch token is not stored, but survives a restart of every node.
-        let (kept, _) = make(&cluster.client()?, batch("kept")).await?;
+        let (batch_token, _) = create_token(&cluster.client()?, batch("kept")).await?;
         for index in ALL {
             cluster.restart(index).await?;
             cluster.unseal(index).await?;
         }
-        cluster.wait_complete().await?;
-        everywhere(&cluster, &kept, true).await
+        cluster.wait_converged().await?;
+        check_on_all_nodes(&cluster, &batch_token, true).await
     });
 }
 
 /// Every invalid batch token gets the same error as an unknown token.
 #[test]
-fn a_forged_batch_token_is_no_token() {
+fn forged_batch_token_is_rejected() {
     run("tokens::forged_batch_token_is_rejected", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
-        let (token, _) = make(&cluster.client()?, batch("good")).await?;
+        let (token, _) = create_token(&cluster.client()?, batch("good")).await?;
         let good = token.expose().to_owned();
-        let mut http = Http::to(&cluster, 0, root.expose()).await?;
+        let mut http = Http::connect(&cluster, 0, root.expose()).await?;
         let flipped = |at: usize| {
             let mut bytes = good.clone().into_bytes();
             bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
@@ -131,19 +131,19 @@ fn a_forged_batch_token_is_no_token() {
         bad.extend([4, 5, 20, 40, good.len() / 2, good.len() - 1].map(flipped));
         let mut texts = Vec::new();
         for token in bad {
-            let answer = http
-                .with(&token)
-                .ask("GET", "auth/token/lookup-self", "")
+            let response = http
+                .with_token(&token)
+                .request("GET", "auth/token/lookup-self", "")
                 .await?;
-            texts.push(answer.must_be(403)?.body);
+            texts.push(response.must_be(403)?.body);
         }
-        http.with("hvs.unknown");
-        let unknown = http.ask("GET", "auth/token/lookup-self", "").await?;
+        http.with_token("hvs.unknown");
+        let unknown = http.request("GET", "auth/token/lookup-self", "").await?;
         texts.push(unknown.must_be(403)?.body);
         texts.dedup();
         ensure(texts.len() == 1, || format!("{texts:?}"))?;
-        http.with(&good);
-        let own = http.ask("GET", "auth/token/lookup-self", "").await?;
+        http.with_token(&good);
+        let own = http.request("GET", "auth/token/lookup-self", "").await?;
         let data = own.must_be(200)?.json();
         ensure(
             data["data"]["type"] == "batch" && data["data"]["accessor"] == "",
@@ -155,27 +155,28 @@ fn a_forged_batch_token_is_no_token() {
 /// CIDR binding is checked against the client's address at the receiving node, even when a standby
 /// forwards the call.
 #[test]
-fn a_bound_token_is_good_from_its_network_alone() {
-    run("tokens::cidr_bound_token_works_only_from_its_network", async |scenario| {
-        let cluster = three(scenario).await?;
+fn cidr_bound_token_works_only_from_its_network() {
+    run("tokens::cidr_bound_token_works_only", async |scenario| {
+        let cluster = three_nodes(scenario).await?;
         let (inside, outside) = ([127, 0, 0, 77], [127, 0, 0, 1]);
         for kind in [TokenType::Service, TokenType::Batch] {
             let bound = CreateTokenRequest {
                 bound_cidrs: vec!["127.0.0.64/26".to_owned()],
                 r#type: kind.into(),
-                ..wish("bound")
+                ..token_request("bound")
             };
-            let (token, _) = make(&cluster.client()?, bound).await?;
+            let (token, _) = create_token(&cluster.client()?, bound).await?;
             for index in ALL {
                 for (from, read, write) in [(inside, 200, 200), (outside, 403, 403)] {
-                    let mut http = Http::from(&cluster, from, index, token.expose()).await?;
-                    let looked = http.ask("GET", "auth/token/lookup-self", "").await?;
-                    let looked = looked.must_be(read)?;
-                    let granted = http.ask("PUT", "sys/leases/grant/net", "").await?;
+                    let mut http =
+                        Http::connect_from(&cluster, from, index, token.expose()).await?;
+                    let lookup = http.request("GET", "auth/token/lookup-self", "").await?;
+                    let lookup = lookup.must_be(read)?;
+                    let granted = http.request("PUT", "sys/leases/grant/net", "").await?;
                     granted.must_be(write)?;
                     if from == inside {
-                        let bound = &looked.json()["data"]["bound_cidrs"][0];
-                        ensure(bound == "127.0.0.64/26", || looked.body.clone())?;
+                        let bound = &lookup.json()["data"]["bound_cidrs"][0];
+                        ensure(bound == "127.0.0.64/26", || lookup.body.clone())?;
                     }
                 }
             }
@@ -189,28 +190,29 @@ fn a_bound_token_is_good_from_its_network_alone() {
 #[test]
 fn a_source_path_is_revoked_in_one_commit() {
     run("tokens::a_source_path", async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let client = cluster.client()?;
         let role = WriteTokenRoleRequest {
             name: "ci".to_owned(),
             ..WriteTokenRoleRequest::default()
         };
         client.write_token_role(role).await.map_err(text)?;
-        let of_role = |name: &str, kind: TokenType| CreateTokenRequest {
+        let role_request = |name: &str, kind: TokenType| CreateTokenRequest {
             role: "ci".to_owned(),
             r#type: kind.into(),
-            ..wish(name)
+            ..token_request(name)
         };
-        let (stored, _) = make(&client, of_role("stored", TokenType::Service)).await?;
-        let (sealed, _) = make(&client, of_role("sealed", TokenType::Batch)).await?;
-        let (other, _) = make(&client, wish("other")).await?;
-        let weak = cluster.node(0)?.client_of(&other);
-        let answer = weak.revoke_prefix("auth/token/create/ci").await;
-        refused(
+        let (stored, _) = create_token(&client, role_request("stored", TokenType::Service)).await?;
+        let (batch_token, _) =
+            create_token(&client, role_request("sealed", TokenType::Batch)).await?;
+        let (other, _) = create_token(&client, token_request("other")).await?;
+        let weak = cluster.node(0)?.client_with_token(&other);
+        let result = weak.revoke_prefix("auth/token/create/ci").await;
+        ensure_error(
             "without sudo",
             Code::PermissionDenied,
             "SUDO_REQUIRED",
-            answer,
+            result,
         )?;
         let standby = cluster.standby().await?;
         let through = cluster.root_at(standby)?;
@@ -218,18 +220,18 @@ fn a_source_path_is_revoked_in_one_commit() {
             .revoke_prefix("auth/token/create/ci")
             .await
             .map_err(text)?;
-        let (later, _) = make(&client, of_role("later", TokenType::Batch)).await?;
+        let (later, _) = create_token(&client, role_request("later", TokenType::Batch)).await?;
         for round in 0..2 {
-            everywhere(&cluster, &stored, false).await?;
-            everywhere(&cluster, &sealed, false).await?;
-            everywhere(&cluster, &later, true).await?;
-            everywhere(&cluster, &other, true).await?;
+            check_on_all_nodes(&cluster, &stored, false).await?;
+            check_on_all_nodes(&cluster, &batch_token, false).await?;
+            check_on_all_nodes(&cluster, &later, true).await?;
+            check_on_all_nodes(&cluster, &other, true).await?;
             if round == 0 {
                 for index in ALL {
                     cluster.restart(index).await?;
                     cluster.unseal(index).await?;
                 }
-                cluster.wait_complete().await?;
+                cluster.wait_converged().await?;
             }
         }
         Ok(())
@@ -240,7 +242,7 @@ fn a_source_path_is_revoked_in_one_commit() {
 #[test]
 fn roles_lists_and_tuning_are_the_same_on_every_node() {
     run("tokens::roles_lists_and_tuning", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         let at = |index: usize| -> Outcome<Client> { cluster.root_at(index % 3) };
         let names = |names: &[&str]| {
             let values = names.iter().map(|name| (*name).to_owned()).collect();
@@ -256,18 +258,18 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
                 ..WriteTokenRoleRequest::default()
             };
             at(index)?.write_token_role(role).await.map_err(text)?;
-            let shown = at(index + 1)?.read_token_role(&name).await.map_err(text)?;
+            let actual = at(index + 1)?.read_token_role(&name).await.map_err(text)?;
             ensure(
-                shown.allowed_policies == ["service"] && shown.orphan,
-                || format!("{shown:?}"),
+                actual.allowed_policies == ["service"] && actual.orphan,
+                || format!("{actual:?}"),
             )?;
-            let asked = CreateTokenRequest {
+            let request = CreateTokenRequest {
                 role: name.clone(),
-                ..wish("of-role")
+                ..token_request("of-role")
             };
-            let auth = at(index + 2)?.create_token(asked).await.map_err(text)?;
+            let auth = at(index + 2)?.create_token(request).await.map_err(text)?;
             let token = Secret::new(auth.client_token);
-            let client = cluster.node(index)?.client_of(&token);
+            let client = cluster.node(index)?.client_with_token(&token);
             let own = client.lookup_self().await.map_err(text)?;
             ensure(
                 own.role == name && own.ttl.is_some_and(|ttl| ttl.seconds <= 600),
@@ -288,7 +290,7 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             ensure(leases.len() == 1, || format!("{leases:?}"))?;
             at(index)?.delete_token_role(&name).await.map_err(text)?;
             let renewed = client.renew_self(None).await;
-            refused(
+            ensure_error(
                 "without its role",
                 Code::FailedPrecondition,
                 "NO_SUCH_ROLE",
@@ -296,14 +298,14 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             )?;
             let lease = &leases[0].lease_id;
             let renewed = at(index + 2)?.renew_lease(lease, None).await;
-            refused(
+            ensure_error(
                 "its lease",
                 Code::FailedPrecondition,
                 "LEASE_OF_TOKEN",
                 renewed,
             )?;
             at(index + 2)?.revoke_lease(lease).await.map_err(text)?;
-            everywhere(&cluster, &token, false).await?;
+            check_on_all_nodes(&cluster, &token, false).await?;
         }
         let tuning = TuneTokensRequest {
             default_lease_ttl: seconds(60),
@@ -311,18 +313,21 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
         };
         at(1)?.tune_tokens(tuning).await.map_err(text)?;
         for index in ALL {
-            let holds = at(index)?.token_tuning().await.map_err(text)?;
-            let max = holds.max_lease_ttl.map(|max| max.seconds);
-            ensure(max == Some(120), || format!("{holds:?}"))?;
-            let auth = at(index)?.create_token(wish("short")).await.map_err(text)?;
+            let current = at(index)?.token_tuning().await.map_err(text)?;
+            let max = current.max_lease_ttl.map(|max| max.seconds);
+            ensure(max == Some(120), || format!("{current:?}"))?;
+            let auth = at(index)?
+                .create_token(token_request("short"))
+                .await
+                .map_err(text)?;
             let life = auth.lease_duration.map(|life| life.seconds);
             ensure(life == Some(120) && auth.warnings.len() == 1, || {
                 format!("{auth:?}")
             })?;
-            let (weak, _) = make(&at(index)?, wish("weak")).await?;
-            let weak = cluster.node(index)?.client_of(&weak);
+            let (weak, _) = create_token(&at(index)?, token_request("weak")).await?;
+            let weak = cluster.node(index)?.client_with_token(&weak);
             let denied = "PERMISSION_DENIED";
-            refused(
+            ensure_error(
                 "tidy",
                 Code::PermissionDenied,
                 denied,

@@ -3,16 +3,16 @@
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::{ensure, http_client::Http, recipes, run, text, three};
+use crate::{ensure, http_client::Http, recipes, run, text, three_nodes};
 
 const RECIPE: &str = include_str!("../../docs/totp.md");
 
 #[test]
-fn the_recipe_for_totp_works() {
+fn totp_guide_works() {
     run("totp::totp_guide_works", async |scenario| {
-        let cluster = crate::one(scenario).await?;
-        let known = recipes::follow(&cluster, RECIPE).await?;
-        let account = known.get("account").map(String::as_str);
+        let cluster = crate::single_node(scenario).await?;
+        let variables = recipes::follow(&cluster, RECIPE).await?;
+        let account = variables.get("account").map(String::as_str);
         ensure(account == Some("ann@example.com"), || {
             format!("{account:?}")
         })
@@ -21,29 +21,32 @@ fn the_recipe_for_totp_works() {
 
 /// See "totp" in docs/semantics.md.
 #[test]
-fn a_code_counts_once_over_all_nodes_and_a_leaders_death() {
-    run("totp::code_is_single_use_across_nodes_and_failover", async |scenario| {
-        let mut cluster = three(scenario).await?;
+fn code_is_single_use_across_nodes_and_failover() {
+    run("totp::code_is_single_use_across", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
-        let mut admin = Http::to(&cluster, active, root.expose()).await?;
+        let mut admin = Http::connect(&cluster, active, root.expose()).await?;
         let mount = r#"{"type":"totp"}"#;
-        let mounted = admin.ask("POST", "sys/mounts/totp", mount).await?;
+        let mounted = admin.request("POST", "sys/mounts/totp", mount).await?;
         mounted.must_be(204)?;
         // A one-day period keeps the code valid for the whole test.
         let key = json!({ "key": "GEZDGNBVGY3TQOJQ", "period": "24h" }).to_string();
-        let written = admin.ask("POST", "totp/keys/k", &key).await?;
+        let written = admin.request("POST", "totp/keys/k", &key).await?;
         written.must_be(204)?;
-        let code = admin.ask("GET", "totp/code/k", "").await?.must_be(200)?;
-        let proof = json!({ "code": code.text("/data/code")? }).to_string();
+        let code = admin
+            .request("GET", "totp/code/k", "")
+            .await?
+            .must_be(200)?;
+        let body = json!({ "code": code.text("/data/code")? }).to_string();
         let mut checks = JoinSet::new();
         for index in 0..12 {
-            let mut http = Http::to(&cluster, index % 3, root.expose()).await?;
-            let proof = proof.clone();
-            checks.spawn(async move { http.ask("POST", "totp/code/k", &proof).await });
+            let mut http = Http::connect(&cluster, index % 3, root.expose()).await?;
+            let body = body.clone();
+            checks.spawn(async move { http.request("POST", "totp/code/k", &body).await });
         }
         let mut statuses = Vec::new();
-        while let Some(answer) = checks.join_next().await {
-            statuses.push(answer.map_err(text)??.status);
+        while let Some(response) = checks.join_next().await {
+            statuses.push(response.map_err(text)??.status);
         }
         statuses.sort_unstable();
         ensure(statuses[0] == 200 && statuses[1..] == [400; 11], || {
@@ -51,8 +54,8 @@ fn a_code_counts_once_over_all_nodes_and_a_leaders_death() {
         })?;
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active().await?;
-        let mut admin = Http::to(&cluster, next, root.expose()).await?;
-        let again = admin.ask("POST", "totp/code/k", &proof).await?;
+        let mut admin = Http::connect(&cluster, next, root.expose()).await?;
+        let again = admin.request("POST", "totp/code/k", &body).await?;
         again.must_be(400).map(drop)
     });
 }

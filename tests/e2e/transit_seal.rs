@@ -7,9 +7,11 @@ use serde_json::json;
 use tenure_client::Health;
 use tenure_client::proto::InitRequest;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
-use crate::auto_unseal::{found, log_of};
+use crate::auto_unseal::{first_node_log, init_auto_unsealed};
 use crate::backup::{restore, save};
 use crate::http_client::Http;
 use crate::{ensure, run, text};
@@ -52,7 +54,7 @@ impl TransitServer {
     async fn post(&self, path: &str, body: serde_json::Value) -> Outcome<serde_json::Value> {
         let (address, root) = (self.cluster.node(0)?.api, self.cluster.root());
         let mut http = Http::plain(address, root.expose()).await?;
-        let response = http.ask("POST", path, &body.to_string()).await?;
+        let response = http.request("POST", path, &body.to_string()).await?;
         ensure(response.status < 300, || format!("{path}: {response:?}"))?;
         Ok(response.json())
     }
@@ -95,8 +97,8 @@ impl TransitServer {
 
 /// Waits for a log line that contains all of `parts`.
 async fn logged(cluster: &mut ServerCluster, parts: &[&str]) -> Outcome<()> {
-    until(&format!("the log has {parts:?}"), NEXT_CHECK, async || {
-        let log = log_of(cluster)?;
+    wait_until(&format!("the log has {parts:?}"), NEXT_CHECK, async || {
+        let log = first_node_log(cluster)?;
         let matches = |line: &str| parts.iter().all(|part| line.contains(part));
         ensure(log.lines().any(matches), || "not yet".into())
     })
@@ -119,10 +121,10 @@ fn old_key_versions_can_be_retired() {
             let mut transit = TransitServer::start(scenario).await?;
             transit.issue_token(true).await?;
             let mut cluster = transit.spawn_node(scenario).await?;
-            found(&mut cluster).await?;
+            init_auto_unsealed(&mut cluster).await?;
             let snapshot = save(&cluster.client()?).await?;
 
-            scenario.say("version 1 is retired too early, while the node is down");
+            scenario.log("version 1 is retired too early, while the node is down");
             cluster.node_mut(0)?.kill();
             transit.rotate().await?;
             transit.set_min_version(2).await?;
@@ -131,13 +133,13 @@ fn old_key_versions_can_be_retired() {
             transit.set_min_version(1).await?;
             logged(&mut cluster, &["sealed anew", "v2"]).await?;
 
-            scenario.say("version 2 is retired while the node runs");
+            scenario.log("version 2 is retired while the node runs");
             transit.rotate().await?;
             transit.set_min_version(3).await?;
             logged(&mut cluster, &["sealed anew", "v3"]).await?;
             restart_and_unseal(&mut cluster).await?;
 
-            scenario.say("a snapshot from version 1 is restored while the transit server is down");
+            scenario.log("a snapshot from version 1 is restored while the transit server is down");
             transit.cluster.node_mut(0)?.process()?.pause();
             restore(&cluster.client()?, &snapshot, false)
                 .await
@@ -156,9 +158,9 @@ fn renewal_stops_until_a_non_renewable_token_is_replaced() {
         transit.issue_token(false).await?;
         let mut cluster = transit.spawn_node(scenario).await?;
         logged(&mut cluster, &["token is not renewable"]).await?;
-        found(&mut cluster).await?;
+        init_auto_unsealed(&mut cluster).await?;
         let token = transit.issue_token(true).await?;
-        until("the new token is renewed", SOON, async || {
+        wait_until("the new token is renewed", WAIT_TIMEOUT, async || {
             let info = transit
                 .post("auth/token/lookup", json!({ "token": token }))
                 .await?;
@@ -167,7 +169,7 @@ fn renewal_stops_until_a_non_renewable_token_is_replaced() {
             })
         })
         .await?;
-        let log = log_of(&mut transit.cluster)?;
+        let log = first_node_log(&mut transit.cluster)?;
         let is_renewal = |line: &&str| line.contains("renew-self") && line.contains("request done");
         let renewals = log.lines().filter(is_renewal).count();
         ensure(renewals <= 2, || {
@@ -203,7 +205,7 @@ fn a_failed_init_leaves_nothing_behind() {
 
         // Init is repeated on the other node. This waits until both nodes are voters.
         transit.issue_token(true).await?;
-        found(&mut cluster).await?;
+        init_auto_unsealed(&mut cluster).await?;
         let error = client
             .init_with(request)
             .await

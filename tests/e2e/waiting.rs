@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 use tokio::task::JoinSet;
 
 use crate::http_client::Http;
-use crate::{ensure, others, run, three};
+use crate::{ensure, others, run, three_nodes};
 
 /// Number of concurrent writers.
 const CLIENTS: usize = 16;
@@ -21,32 +21,32 @@ fn calls_wait_for_the_next_active_node() {
     run(
         "waiting::calls_wait_for_the_next_active_node",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             mount(&cluster).await?;
             let active = cluster.wait_active().await?;
             let through = others(active);
-            let mut clients = open(&cluster, &through).await?;
+            let mut clients = connect_clients(&cluster, &through).await?;
             cluster.node_mut(active)?.kill();
             // The calls start after the kill, so none can have an unknown outcome.
             let (took, in_doubt) = write_all(&mut clients, "killed").await?;
             ensure(in_doubt.is_empty(), || format!("in doubt: {in_doubt:?}"))?;
-            scenario.say(format!(
+            scenario.log(format!(
                 "the active node killed: the slowest call took {took:?}"
             ));
             ensure(took < Duration::from_secs(8), || format!("{took:?}"))?;
 
             cluster.restart(active).await?;
             cluster.unseal(active).await?;
-            cluster.wait_complete().await?;
+            cluster.wait_converged().await?;
             let active = cluster.wait_active().await?;
             // Also call through the node that steps down.
-            let mut clients = open(&cluster, &[0, 1, 2]).await?;
+            let mut clients = connect_clients(&cluster, &[0, 1, 2]).await?;
             let root = cluster.root_at(active)?;
             let (stepped, took) =
                 tokio::join!(root.step_down(), write_all(&mut clients, "stepped"));
             // On a busy machine, a write proposed during the transfer may have an unknown outcome.
             let (took, in_doubt) = took?;
-            scenario.say(format!(
+            scenario.log(format!(
                 "stepped down ({stepped:?}): the slowest call took {took:?}"
             ));
             read_all(&cluster, "killed", &[]).await?;
@@ -57,28 +57,28 @@ fn calls_wait_for_the_next_active_node() {
 }
 
 async fn mount(cluster: &ServerCluster) -> Outcome<()> {
-    let mut http = Http::to(cluster, 0, cluster.root().expose()).await?;
+    let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
     let body = r#"{"type": "kv", "options": {"version": "2"}}"#;
-    http.ask("POST", "sys/mounts/kept", body)
+    http.request("POST", "sys/mounts/kept", body)
         .await?
         .must_be(204)?;
     // The mount's upgrade may take a moment.
-    until("the mount takes a write", SOON, async || {
-        let answer = http
-            .ask("POST", "kept/data/first", r#"{"data": {}}"#)
+    wait_until("the mount takes a write", WAIT_TIMEOUT, async || {
+        let response = http
+            .request("POST", "kept/data/first", r#"{"data": {}}"#)
             .await?;
-        answer.must_be(200).map(drop)
+        response.must_be(200).map(drop)
     })
     .await
 }
 
 /// Opens the client connections before the leader change.
-async fn open(cluster: &ServerCluster, through: &[usize]) -> Outcome<Vec<Http>> {
+async fn connect_clients(cluster: &ServerCluster, through: &[usize]) -> Outcome<Vec<Http>> {
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
         let index = through[number % through.len()];
-        let mut http = Http::to(cluster, index, cluster.root().expose()).await?;
-        http.ask("GET", "auth/token/lookup-self", "")
+        let mut http = Http::connect(cluster, index, cluster.root().expose()).await?;
+        http.request("GET", "auth/token/lookup-self", "")
             .await?
             .must_be(200)?;
         clients.push(http);
@@ -89,20 +89,20 @@ async fn open(cluster: &ServerCluster, through: &[usize]) -> Outcome<Vec<Http>> 
 /// Each client writes once and checks that it created version 1. Returns the longest duration, and
 /// the clients whose write had an unknown outcome.
 async fn write_all(clients: &mut Vec<Http>, path: &str) -> Outcome<(Duration, Vec<usize>)> {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut calls = JoinSet::new();
     for (number, mut http) in clients.drain(..).enumerate() {
         let path = format!("kept/data/{path}/{number}");
         calls.spawn(async move {
             let body = r#"{"data": {"a": "b"}}"#;
-            let written = http.ask("POST", &path, body).await?;
+            let written = http.request("POST", &path, body).await?;
             if written.status == 503 && written.body.contains("may have been applied") {
-                return Ok((began.elapsed(), Some(number)));
+                return Ok((started.elapsed(), Some(number)));
             }
             let written = written.must_be(200)?.json();
             ensure(written["data"]["version"] == 1, || written.to_string())?;
-            http.ask("GET", &path, "").await?.must_be(200)?;
-            Ok::<_, String>((began.elapsed(), None))
+            http.request("GET", &path, "").await?.must_be(200)?;
+            Ok::<_, String>((started.elapsed(), None))
         });
     }
     let (mut slowest, mut in_doubt) = (Duration::ZERO, Vec::new());
@@ -115,10 +115,10 @@ async fn write_all(clients: &mut Vec<Http>, path: &str) -> Outcome<(Duration, Ve
 }
 
 async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Outcome<()> {
-    let mut http = Http::to(cluster, 0, cluster.root().expose()).await?;
+    let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
     for number in 0..CLIENTS {
         let found = http
-            .ask("GET", &format!("kept/data/{path}/{number}"), "")
+            .request("GET", &format!("kept/data/{path}/{number}"), "")
             .await?;
         if found.status == 404 && in_doubt.contains(&number) {
             continue;
@@ -133,24 +133,24 @@ async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Ou
 /// Without a quorum, a call fails as not applied, before its own deadline and after at most ten
 /// seconds.
 #[test]
-fn a_wait_has_an_end() {
-    run("waiting::wait_for_an_active_node_is_bounded", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let left = cluster.standby().await?;
-        let root = cluster.root_at(left)?.with_retry_window(Duration::ZERO);
-        for index in others(left) {
+fn wait_for_an_active_node_is_bounded() {
+    run("waiting::wait_for_an_active_node_is", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let survivor = cluster.standby().await?;
+        let root = cluster.root_at(survivor)?.with_retry_window(Duration::ZERO);
+        for index in others(survivor) {
             cluster.node_mut(index)?.kill();
         }
         for (deadline, least, most) in [(2_000, 1_000, 2_000), (30_000, 8_000, 14_000)] {
-            let began = Instant::now();
+            let started = Instant::now();
             let deadline = Duration::from_millis(deadline);
-            let made = root
+            let created = root
                 .with_deadline(deadline)
                 .create_token(Default::default())
                 .await;
-            let took = began.elapsed();
-            let error = made.err().ok_or("a write succeeded without a quorum")?;
-            scenario.say(format!("{deadline:?}: {error} after {took:?}"));
+            let took = started.elapsed();
+            let error = created.err().ok_or("a write succeeded without a quorum")?;
+            scenario.log(format!("{deadline:?}: {error} after {took:?}"));
             ensure(error.reason() == Some("NO_ACTIVE_NODE"), || {
                 error.to_string()
             })?;

@@ -8,44 +8,44 @@ use tenure_proto::v1;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use tonic::metadata::MetadataMap;
 
-use crate::http_client::{Answer, Http};
-use crate::{ensure, raw, recipes, run, text, three};
+use crate::http_client::{Http, HttpResponse};
+use crate::{ensure, raw, recipes, run, text, three_nodes};
 
 /// Sends a request as root and asks for a wrapped response.
 async fn wrapped(
     cluster: &ServerCluster,
     index: usize,
-    (verb, path, body): (&str, &str, &str),
-) -> Outcome<Answer> {
-    let mut http = Http::to(cluster, index, "").await?;
+    (method, path, body): (&str, &str, &str),
+) -> Outcome<HttpResponse> {
+    let mut http = Http::connect(cluster, index, "").await?;
     let root = cluster.root();
     let headers = format!(
         "x-vault-token: {}\r\nx-vault-wrap-ttl: 5m\r\n",
         root.expose()
     );
-    http.send(verb, &format!("/v1/{path}"), &headers, body)
+    http.send(method, &format!("/v1/{path}"), &headers, body)
         .await
 }
 
-async fn unwrap(cluster: &ServerCluster, index: usize, token: &str) -> Outcome<Answer> {
-    let mut http = Http::to(cluster, index, token).await?;
-    http.ask("POST", "sys/wrapping/unwrap", "").await
+async fn unwrap(cluster: &ServerCluster, index: usize, token: &str) -> Outcome<HttpResponse> {
+    let mut http = Http::connect(cluster, index, token).await?;
+    http.request("POST", "sys/wrapping/unwrap", "").await
 }
 
 #[test]
-fn an_answer_is_opened_once_at_any_node() {
+fn wrapped_response_is_unwrapped_once_on_any_node() {
     run(
-        "wrapping::wrapped_response_is_unwrapped_once_on_any_node",
+        "wrapping::wrapped_response_is_unwrapped",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let (active, standby) = (cluster.wait_active().await?, cluster.standby().await?);
-            let mut root = Http::to(&cluster, standby, cluster.root().expose()).await?;
+            let mut root = Http::connect(&cluster, standby, cluster.root().expose()).await?;
             let mount = r#"{"type":"kv"}"#;
-            root.ask("POST", "sys/mounts/kv", mount)
+            root.request("POST", "sys/mounts/kv", mount)
                 .await?
                 .must_be(204)?;
             let secret = r#"{"n":12345678901234567890,"k":"canary"}"#;
-            root.ask("POST", "kv/a", secret).await?.must_be(204)?;
+            root.request("POST", "kv/a", secret).await?.must_be(204)?;
 
             let read = wrapped(&cluster, standby, ("GET", "kv/a", ""))
                 .await?
@@ -57,22 +57,23 @@ fn an_answer_is_opened_once_at_any_node() {
             )?;
             let token = read.text("/wrap_info/token")?;
             let lookup = json!({ "token": token }).to_string();
-            let shown = root
-                .with("")
-                .ask("POST", "sys/wrapping/lookup", &lookup)
+            let response = root
+                .with_token("")
+                .request("POST", "sys/wrapping/lookup", &lookup)
                 .await?;
-            ensure(shown.text("/data/creation_path")? == "kv/a", || {
-                shown.body.clone()
+            ensure(response.text("/data/creation_path")? == "kv/a", || {
+                response.body.clone()
             })?;
             // A lookup does not consume the token, so wrapping its response would create tokens
             // without limit.
             wrapped(&cluster, active, ("POST", "sys/wrapping/lookup", &lookup))
                 .await?
                 .must_be(400)?;
-            let opened = unwrap(&cluster, standby, &token).await?.must_be(200)?;
-            ensure(opened.body.contains(r#""n":12345678901234567890"#), || {
-                opened.body.clone()
-            })?;
+            let unwrapped = unwrap(&cluster, standby, &token).await?.must_be(200)?;
+            ensure(
+                unwrapped.body.contains(r#""n":12345678901234567890"#),
+                || unwrapped.body.clone(),
+            )?;
             for index in [standby, active] {
                 unwrap(&cluster, index, &token).await?.must_be(400)?;
             }
@@ -90,31 +91,33 @@ fn an_answer_is_opened_once_at_any_node() {
             wrapped(&cluster, active, ("POST", attempt, "{}"))
                 .await?
                 .must_be(400)?;
-            let mut http = Http::to(&cluster, active, cluster.root().expose()).await?;
-            let shown = http.ask("GET", attempt, "").await?.must_be(200)?;
-            ensure(shown.json()["started"] == false, || shown.body.clone())?;
+            let mut http = Http::connect(&cluster, active, cluster.root().expose()).await?;
+            let response = http.request("GET", attempt, "").await?.must_be(200)?;
+            ensure(response.json()["started"] == false, || {
+                response.body.clone()
+            })?;
 
             // A join token, which a node generates in memory, can be wrapped too.
             let join = ("POST", "sys/storage/raft/join-token", "{}");
-            let made = wrapped(&cluster, standby, join).await?.must_be(200)?;
-            ensure(made.json()["data"].is_null(), || made.body.clone())?;
-            let token = made.text("/wrap_info/token")?;
-            let opened = unwrap(&cluster, standby, &token).await?.must_be(200)?;
-            ensure(!opened.text("/data/join_token")?.is_empty(), || {
-                opened.body.clone()
+            let created = wrapped(&cluster, standby, join).await?.must_be(200)?;
+            ensure(created.json()["data"].is_null(), || created.body.clone())?;
+            let token = created.text("/wrap_info/token")?;
+            let unwrapped = unwrap(&cluster, standby, &token).await?.must_be(200)?;
+            ensure(!unwrapped.text("/data/join_token")?.is_empty(), || {
+                unwrapped.body.clone()
             })?;
 
             // A wrapped response survives failover.
-            let made = wrapped(&cluster, standby, ("POST", "auth/token/create", "{}")).await?;
-            let accessor = made.text("/wrap_info/wrapped_accessor")?;
+            let created = wrapped(&cluster, standby, ("POST", "auth/token/create", "{}")).await?;
+            let accessor = created.text("/wrap_info/wrapped_accessor")?;
             cluster.node_mut(active)?.kill();
-            let new = cluster.wait_active_but(&[active]).await?;
-            let opened = unwrap(&cluster, new, &made.text("/wrap_info/token")?).await?;
-            ensure(opened.text("/auth/accessor")? == accessor, || {
-                opened.body.clone()
+            let new = cluster.wait_active_except(&[active]).await?;
+            let unwrapped = unwrap(&cluster, new, &created.text("/wrap_info/token")?).await?;
+            ensure(unwrapped.text("/auth/accessor")? == accessor, || {
+                unwrapped.body.clone()
             })?;
             over_grpc(&cluster, standby).await?;
-            what_cant_be_wrapped_is_repeated(&cluster, standby).await
+            check_unwrappable_response(&cluster, standby).await
         },
     );
 }
@@ -130,28 +133,30 @@ async fn over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let path = "/tenure.v1.SecretsService/Read";
     let mut metadata = MetadataMap::new();
     metadata.insert("x-vault-wrap-ttl", "60".parse().map_err(text)?);
-    let answer = raw::call_with(
+    let response = raw::call_with(
         &channel,
         path,
         request.encode_to_vec(),
         Some(root.expose()),
         metadata,
     );
-    let answer = answer.await.map_err(text)?;
-    ensure(answer.get_ref().is_empty(), || "the response was not wrapped".into())?;
-    let info = answer.metadata().get_bin("tenure-wrap-info-bin");
+    let response = response.await.map_err(text)?;
+    ensure(response.get_ref().is_empty(), || {
+        "the response was not wrapped".into()
+    })?;
+    let info = response.metadata().get_bin("tenure-wrap-info-bin");
     let info = info.ok_or("no wrap info")?.to_bytes().map_err(text)?;
     let info = v1::WrapInfo::decode(info).map_err(text)?;
     let path = "/tenure.v1.WrappingService/Unwrap";
-    let opened = raw::call(&channel, path, Bytes::new(), Some(&info.token)).await;
-    let opened = v1::UnwrapResponse::decode(opened.map_err(text)?).map_err(text)?;
-    let shown = String::from_utf8_lossy(&opened.response).into_owned();
-    ensure(shown.contains("12345678901234567890"), || shown.clone())
+    let unwrapped = raw::call(&channel, path, Bytes::new(), Some(&info.token)).await;
+    let unwrapped = v1::UnwrapResponse::decode(unwrapped.map_err(text)?).map_err(text)?;
+    let actual = String::from_utf8_lossy(&unwrapped.response).into_owned();
+    ensure(actual.contains("12345678901234567890"), || actual.clone())
 }
 
 /// A mount call has no HTTP response body, so it is returned unwrapped, also when it is repeated.
 /// Also checks that clients cannot call internal methods.
-async fn what_cant_be_wrapped_is_repeated(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn check_unwrappable_response(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
     let request = v1::MountRequest {
@@ -160,17 +165,18 @@ async fn what_cant_be_wrapped_is_repeated(cluster: &ServerCluster, index: usize)
         request_id: "a-mount-that-is-repeated".to_owned(),
         ..v1::MountRequest::default()
     };
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..2 {
         let mut metadata = MetadataMap::new();
         metadata.insert("x-vault-wrap-ttl", "60".parse().map_err(text)?);
         let (path, request) = ("/tenure.v1.MountService/Mount", request.encode_to_vec());
-        let answer = raw::call_with(&channel, path, request, Some(root.expose()), metadata);
-        answers.push(answer.await.map_err(text)?.into_inner());
+        let response = raw::call_with(&channel, path, request, Some(root.expose()), metadata);
+        responses.push(response.await.map_err(text)?.into_inner());
     }
-    ensure(!answers[0].is_empty() && answers[0] == answers[1], || {
-        format!("the responses differ: {answers:?}")
-    })?;
+    ensure(
+        !responses[0].is_empty() && responses[0] == responses[1],
+        || format!("the responses differ: {responses:?}"),
+    )?;
     let path = "/tenure.internal.v1.Http/Refuse";
     match raw::call(&channel, path, Bytes::new(), Some(root.expose())).await {
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(()),
@@ -181,14 +187,14 @@ async fn what_cant_be_wrapped_is_repeated(cluster: &ServerCluster, index: usize)
 const RECIPE: &str = include_str!("../../docs/cubbyhole-authentication.md");
 
 #[test]
-fn the_recipe_for_cubbyhole_authentication_works() {
+fn cubbyhole_authentication_guide_works() {
     let name = "wrapping::cubbyhole_authentication_guide_works";
     run(name, async |scenario| {
-        let cluster = three(scenario).await?;
-        let known = recipes::follow(&cluster, RECIPE).await?;
-        let shown = known.get("path").map(String::as_str);
-        ensure(shown == Some("auth/token/create/app"), || {
-            format!("{shown:?}")
+        let cluster = three_nodes(scenario).await?;
+        let variables = recipes::follow(&cluster, RECIPE).await?;
+        let actual = variables.get("path").map(String::as_str);
+        ensure(actual == Some("auth/token/create/app"), || {
+            format!("{actual:?}")
         })
     });
 }

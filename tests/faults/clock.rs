@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use tenure_tests::cluster::SOON;
+use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 const DAY_MS: i64 = 24 * 3_600_000;
 /// The allowed difference between cluster time and the median of the clocks.
 const TOLERANCE_MS: u64 = 3_000;
-const WATCHED: Duration = Duration::from_secs(3);
+const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 
 fn now_ms() -> u64 {
     SystemTime::now()
@@ -23,22 +23,22 @@ const SPREAD_MS: u64 = 200;
 
 /// Checks cluster time on every node for a while. It must be close to real time, monotonic on each
 /// node, and consistent across nodes.
-fn watch(cluster: &Cluster, last: &mut [u64; 3], what: &str) {
-    let end = Instant::now() + WATCHED;
-    while Instant::now() < end {
+fn check_cluster_time(cluster: &Cluster, last: &mut [u64; 3], label: &str) {
+    let deadline = Instant::now() + OBSERVATION_TIME;
+    while Instant::now() < deadline {
         for (node, index) in cluster.nodes.iter().zip(0..) {
-            let text = eventually("cluster time", SOON, || node.call("time"));
+            let text = eventually("cluster time", WAIT_TIMEOUT, || node.call("time"));
             let time: u64 = text.parse().unwrap();
             let off = time.abs_diff(now_ms());
             assert!(
                 off < TOLERANCE_MS,
-                "{what}: {} reports {time}, off by {off} ms",
+                "{label}: {} reports {time}, off by {off} ms",
                 node.name
             );
             let newest = last.iter().max().copied().unwrap_or(0);
             assert!(
                 time >= last[index] && time + SPREAD_MS >= newest,
-                "{what}: {}: time ran backwards: {last:?} {time}",
+                "{label}: {}: time ran backwards: {last:?} {time}",
                 node.name
             );
             last[index] = time;
@@ -47,13 +47,13 @@ fn watch(cluster: &Cluster, last: &mut [u64; 3], what: &str) {
 }
 
 #[test]
-fn one_clock_a_day_off() {
+fn cluster_time_ignores_one_skewed_clock() {
     let scenario = Scenario::new("cluster_time_ignores_one_skewed_clock");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 2, "clock", &mut random);
     let mut last = [0; 3];
-    watch(&cluster, &mut last, "correct clocks");
+    check_cluster_time(&cluster, &mut last, "correct clocks");
     for days in [1, -1] {
         let offset = (days * DAY_MS).to_string();
         // A follower's clock jumps while it runs.
@@ -62,22 +62,22 @@ fn one_clock_a_day_off() {
         cluster.nodes[follower]
             .call(&format!("clock {offset}"))
             .unwrap();
-        watch(&cluster, &mut last, &format!("a follower {days} day off"));
+        check_cluster_time(&cluster, &mut last, &format!("a follower {days} day off"));
         cluster.nodes[follower].call("clock 0").unwrap();
         // The leader's clock jumps. It detects this and steps down.
         let leader = cluster.wait_active();
         cluster.nodes[leader]
             .call(&format!("clock {offset}"))
             .unwrap();
-        watch(&cluster, &mut last, &format!("the leader {days} day off"));
+        check_cluster_time(&cluster, &mut last, &format!("the leader {days} day off"));
         let next = cluster.wait_other_active(leader);
-        scenario.say(format!(
+        scenario.log(format!(
             "{days} day: node {} yielded to {}",
             leader + 1,
             next + 1
         ));
         cluster.nodes[leader].call("clock 0").unwrap();
-        load.wait_acked(20, SOON);
+        load.wait_acked(20, WAIT_TIMEOUT);
     }
     // Start a node with a wrong clock.
     let victim = (cluster.wait_active() + 1) % 3;
@@ -88,13 +88,13 @@ fn one_clock_a_day_off() {
         .insert("TENURE_TEST_CLOCK_OFFSET_MS".into(), offset);
     cluster.restart(victim);
     cluster.wait_caught_up();
-    watch(&cluster, &mut last, "a node started a day ahead");
+    check_cluster_time(&cluster, &mut last, "a node started a day ahead");
     // Force a failover. The node with the wrong clock must not stay leader, or move cluster time.
     let leader = cluster.wait_active();
     cluster.kill(leader);
     cluster.restart(leader);
     cluster.wait_caught_up();
-    watch(&cluster, &mut last, "after a failover with a wrong clock");
+    check_cluster_time(&cluster, &mut last, "after a failover with a wrong clock");
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
 }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use tenure_tests::cluster::SOON;
+use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Random, Scenario, eventually, scale};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
@@ -50,16 +50,16 @@ fn start(scenario: &Scenario, nodes: usize) -> Cluster {
 }
 
 /// Waits until the node exits, and checks that the failpoint killed it.
-fn wait_death(
+fn wait_for_crash(
     cluster: &mut Cluster,
     index: usize,
     failpoint: &str,
     mut nudge: impl FnMut(&Cluster),
 ) {
-    let end = Instant::now() + SOON;
-    while cluster.nodes[index].runs() {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while cluster.nodes[index].is_running() {
         assert!(
-            Instant::now() < end,
+            Instant::now() < deadline,
             "{failpoint} was not reached\n{}",
             cluster.nodes[index].log_tail()
         );
@@ -96,27 +96,27 @@ fn killed_at_every_failpoint_single_node() {
     let load = Load::start(&cluster.controls(), 8, "points", &mut random);
     for _ in 0..scale() {
         for failpoint in WRITING.iter().chain(SNAPSHOT) {
-            load.wait_acked(20, SOON);
+            load.wait_acked(20, WAIT_TIMEOUT);
             arm(&cluster, 0, failpoint, skips(failpoint, &mut random));
-            wait_death(&mut cluster, 0, failpoint, |cluster| {
+            wait_for_crash(&mut cluster, 0, failpoint, |cluster| {
                 if SNAPSHOT.contains(failpoint) {
                     let _ = cluster.nodes[0].call("snapshot");
                 }
             });
             cluster.restart(0);
             cluster.wait_active();
-            scenario.say(format!("{failpoint}: {} acknowledged", load.acked()));
+            scenario.log(format!("{failpoint}: {} acknowledged", load.acked()));
         }
         for failpoint in VOTE {
-            load.wait_acked(20, SOON);
+            load.wait_acked(20, WAIT_TIMEOUT);
             cluster.kill(0);
             die_at_start(&mut cluster, 0, failpoint);
             cluster.restart(0);
             cluster.wait_active();
-            scenario.say(format!("{failpoint}: {} acknowledged", load.acked()));
+            scenario.log(format!("{failpoint}: {} acknowledged", load.acked()));
         }
     }
-    load.wait_acked(20, SOON);
+    load.wait_acked(20, WAIT_TIMEOUT);
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
 }
@@ -128,7 +128,7 @@ fn die_at_start(cluster: &mut Cluster, index: usize, failpoint: &str) {
         .environment
         .insert("FAILPOINTS".into(), format!("{failpoint}=panic"));
     cluster.spawn(index);
-    wait_death(cluster, index, failpoint, |_| {});
+    wait_for_crash(cluster, index, failpoint, |_| {});
     cluster.nodes[index].environment = usual;
 }
 
@@ -140,7 +140,7 @@ fn killed_at_every_failpoint_three_nodes() {
     let load = Load::start(&cluster.controls(), 8, "points", &mut random);
     for round in 0..scale() {
         for (nth, failpoint) in WRITING.iter().chain(SNAPSHOT).enumerate() {
-            load.wait_acked(20, SOON);
+            load.wait_acked(20, WAIT_TIMEOUT);
             let leader = cluster.wait_active();
             // Alternate between the leader and a follower. The next round swaps them.
             let victim = if (nth + round) % 2 == 0 {
@@ -149,12 +149,12 @@ fn killed_at_every_failpoint_three_nodes() {
                 (leader + 1) % 3
             };
             arm(&cluster, victim, failpoint, skips(failpoint, &mut random));
-            wait_death(&mut cluster, victim, failpoint, |cluster| {
+            wait_for_crash(&mut cluster, victim, failpoint, |cluster| {
                 if SNAPSHOT.contains(failpoint) {
                     let _ = cluster.nodes[victim].call("snapshot");
                 }
             });
-            load.wait_acked(5, SOON);
+            load.wait_acked(5, WAIT_TIMEOUT);
             cluster.restart(victim);
             cluster.wait_caught_up();
             let role = if victim == leader {
@@ -162,13 +162,13 @@ fn killed_at_every_failpoint_three_nodes() {
             } else {
                 "follower"
             };
-            scenario.say(format!(
+            scenario.log(format!(
                 "{failpoint} on the {role}: {} acknowledged",
                 load.acked()
             ));
         }
         for failpoint in VOTE {
-            load.wait_acked(20, SOON);
+            load.wait_acked(20, WAIT_TIMEOUT);
             // Arm both followers. The first to vote, for itself or the other, dies while saving its
             // vote.
             let leader = cluster.wait_active();
@@ -176,9 +176,9 @@ fn killed_at_every_failpoint_three_nodes() {
                 arm(&cluster, index, failpoint, 0);
             }
             cluster.kill(leader);
-            let dead = eventually("a voter dies", SOON, || {
+            let dead = eventually("a voter dies", WAIT_TIMEOUT, || {
                 (0..3)
-                    .find(|&index| index != leader && !cluster.nodes[index].runs())
+                    .find(|&index| index != leader && !cluster.nodes[index].is_running())
                     .ok_or("none")
             });
             assert!(
@@ -189,12 +189,12 @@ fn killed_at_every_failpoint_three_nodes() {
             cluster.kill_all();
             cluster.restart_all();
             cluster.wait_caught_up();
-            scenario.say(format!("{failpoint}: {} acknowledged", load.acked()));
+            scenario.log(format!("{failpoint}: {} acknowledged", load.acked()));
         }
     }
-    load.wait_acked(20, SOON);
+    load.wait_acked(20, WAIT_TIMEOUT);
     let ledger = load.finish();
-    scenario.say(format!(
+    scenario.log(format!(
         "{} acknowledged, {} unknown",
         ledger.acked(),
         ledger.unknown()
@@ -209,7 +209,7 @@ fn killed_while_the_log_is_truncated() {
     let mut random = scenario.random();
     let mut cluster = start(&scenario, 3);
     let load = Load::start(&cluster.controls(), 4, "truncate", &mut random);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let ledger = load.finish();
     let leader = cluster.wait_active();
     cluster.wait_caught_up();
@@ -222,7 +222,7 @@ fn killed_while_the_log_is_truncated() {
     let before = cluster.nodes[leader].status().unwrap().last_log;
     let mut control = cluster.nodes[leader].connect().unwrap();
     control.send("put k/alone/1 x").unwrap();
-    eventually("the leader appends without a quorum", SOON, || {
+    eventually("the leader appends without a quorum", WAIT_TIMEOUT, || {
         let status = cluster.nodes[leader]
             .status()
             .map_err(|error| error.to_string())?;
@@ -241,14 +241,14 @@ fn killed_while_the_log_is_truncated() {
         load.continue_from(ledger);
         load
     };
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     die_at_start(&mut cluster, leader, "truncate::before");
     cluster.restart(leader);
     cluster.wait_caught_up();
-    load.wait_acked(20, SOON);
+    load.wait_acked(20, WAIT_TIMEOUT);
     let mut ledger = load.finish();
     let lost = Err(tenure_tests::CallError::Unknown("never answered".into()));
-    ledger.note("k/alone/1".into(), "x".into(), &lost);
+    ledger.record("k/alone/1".into(), "x".into(), &lost);
     cluster.verify(&ledger).unwrap();
     let active = cluster.wait_active();
     let found = cluster.nodes[active]
@@ -261,32 +261,32 @@ fn killed_while_the_log_is_truncated() {
 
 /// A node dies while creating its key pair, while bootstrapping a cluster, and while joining one.
 #[test]
-fn killed_while_it_gets_its_identity() {
+fn killed_while_writing_its_identity() {
     let scenario = Scenario::new("killed_while_writing_its_identity");
     let point = "identity::before_rename";
     let mut cluster = Cluster::unstarted(&scenario, options(2));
     for index in 0..2 {
         // The key and the certificate are written at the first start.
         for skip in 0..2 {
-            let planted = format!("{point}={skip}*off->panic");
+            let failpoints = format!("{point}={skip}*off->panic");
             cluster.nodes[index]
                 .environment
-                .insert("FAILPOINTS".into(), planted);
+                .insert("FAILPOINTS".into(), failpoints);
             cluster.spawn(index);
-            wait_death(&mut cluster, index, point, |_| {});
+            wait_for_crash(&mut cluster, index, point, |_| {});
         }
         cluster.nodes[index].environment.clear();
         cluster.restart(index);
         arm(&cluster, index, point, 0);
         if index == 0 {
             let _ = cluster.nodes[0].call("bootstrap");
-            wait_death(&mut cluster, 0, point, |_| {});
+            wait_for_crash(&mut cluster, 0, point, |_| {});
             cluster.bootstrap();
             continue;
         }
-        let token = cluster.mint(60_000);
+        let token = cluster.create_join_token(60_000);
         let _ = cluster.join_with(1, &token);
-        wait_death(&mut cluster, 1, point, |_| {});
+        wait_for_crash(&mut cluster, 1, point, |_| {});
         cluster.restart(1);
         // The same node can reuse its token, and gets the same ID.
         cluster.join_with(1, &token).unwrap();

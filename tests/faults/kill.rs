@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use tenure_tests::cluster::SOON;
+use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, scale};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
@@ -16,13 +16,13 @@ fn single_node_killed_under_load() {
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 1));
     let load = Load::start(&cluster.controls(), 8, "one", &mut random);
     for round in 0..10 * scale() {
-        load.wait_acked(random.between(1, 200), SOON);
+        load.wait_acked(random.between(1, 200), WAIT_TIMEOUT);
         cluster.kill(0);
         cluster.restart(0);
         cluster.wait_active();
-        scenario.say(format!("round {round}: {} acknowledged", load.acked()));
+        scenario.log(format!("round {round}: {} acknowledged", load.acked()));
     }
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
 }
@@ -35,21 +35,21 @@ fn leader_killed_under_load() {
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 8, "leader", &mut random);
     for round in 0..5 * scale() {
-        load.wait_acked(random.between(20, 300), SOON);
+        load.wait_acked(random.between(20, 300), WAIT_TIMEOUT);
         let leader = cluster.wait_active();
         let killed = Instant::now();
         cluster.kill(leader);
-        load.wait_acked(20, SOON);
+        load.wait_acked(20, WAIT_TIMEOUT);
         let gap = killed.elapsed();
         cluster.restart(leader);
         cluster.wait_caught_up();
-        scenario.say(format!(
+        scenario.log(format!(
             "round {round}: {} killed, writes again after {gap:?}",
             leader + 1
         ));
     }
     let ledger = load.finish();
-    scenario.say(format!(
+    scenario.log(format!(
         "{} acknowledged, {} unknown",
         ledger.acked(),
         ledger.unknown()
@@ -69,7 +69,7 @@ fn followers_killed_under_load() {
             if index == cluster.wait_active() {
                 continue;
             }
-            load.wait_acked(50, SOON);
+            load.wait_acked(50, WAIT_TIMEOUT);
             cluster.kill(index);
             load.wait_acked(50, Duration::from_secs(15));
             cluster.restart(index);
@@ -88,13 +88,13 @@ fn all_nodes_killed_at_once() {
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 8, "all", &mut random);
     for round in 0..8 * scale() {
-        load.wait_acked(random.between(1, 200), SOON);
+        load.wait_acked(random.between(1, 200), WAIT_TIMEOUT);
         cluster.kill_all();
         cluster.restart_all();
         cluster.wait_active();
-        scenario.say(format!("round {round}: {} acknowledged", load.acked()));
+        scenario.log(format!("round {round}: {} acknowledged", load.acked()));
     }
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
 }
@@ -102,13 +102,13 @@ fn all_nodes_killed_at_once() {
 /// The target of a leadership transfer dies while saving its own vote, or before it has caught up.
 /// Service resumes without it.
 #[test]
-fn hand_over_target_dies() {
+fn transfer_target_dies() {
     let scenario = Scenario::new("transfer_target_dies");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 4, "handover", &mut random);
     for round in 0..4 * scale() {
-        load.wait_acked(50, SOON);
+        load.wait_acked(50, WAIT_TIMEOUT);
         let leader = cluster.wait_active();
         let target = (0..3).find(|&index| index != leader).unwrap();
         let id = cluster.nodes[target].status().unwrap().id;
@@ -121,22 +121,22 @@ fn hand_over_target_dies() {
             // A paused target still counts as reachable but never catches up. It is killed below.
             cluster.process(target).pause();
         }
-        let began = Instant::now();
+        let started = Instant::now();
         let mut control = cluster.nodes[leader].connect().unwrap();
-        let handing = std::thread::spawn(move || control.call(&format!("transfer {id}")));
+        let transfer = std::thread::spawn(move || control.call(&format!("transfer {id}")));
         if voting {
-            let end = cluster.process(target).wait_exit(SOON);
-            end.expect("the target never started an election");
+            let exit = cluster.process(target).wait_exit(WAIT_TIMEOUT);
+            exit.expect("the target never started an election");
             assert!(cluster.process(target).was_killed());
         } else {
             std::thread::sleep(Duration::from_millis(random.between(0, 300)));
             cluster.kill(target);
         }
-        let handed = handing.join().unwrap();
-        load.wait_acked(50, SOON);
-        scenario.say(format!(
-            "{handed:?}; writes again after {:?}",
-            began.elapsed()
+        let result = transfer.join().unwrap();
+        load.wait_acked(50, WAIT_TIMEOUT);
+        scenario.log(format!(
+            "{result:?}; writes again after {:?}",
+            started.elapsed()
         ));
         cluster.restart(target);
         cluster.wait_caught_up();
@@ -147,22 +147,23 @@ fn hand_over_target_dies() {
 
 /// A leadership transfer under load loses no write.
 #[test]
-fn hand_over_under_load() {
+fn leadership_transfer_under_load() {
     let scenario = Scenario::new("leadership_transfer_under_load");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 8, "handover", &mut random);
     for round in 0..3 * scale() {
-        load.wait_acked(50, SOON);
+        load.wait_acked(50, WAIT_TIMEOUT);
         let leader = cluster.wait_active();
         let before = cluster.nodes[leader].status().unwrap();
-        let began = Instant::now();
-        let target =
-            tenure_tests::eventually("hand-over", SOON, || cluster.nodes[leader].call("transfer"));
-        load.wait_acked(20, SOON);
-        scenario.say(format!(
+        let started = Instant::now();
+        let target = tenure_tests::eventually("hand-over", WAIT_TIMEOUT, || {
+            cluster.nodes[leader].call("transfer")
+        });
+        load.wait_acked(20, WAIT_TIMEOUT);
+        scenario.log(format!(
             "round {round}: to {target} in {:?}",
-            began.elapsed()
+            started.elapsed()
         ));
         let now = cluster.wait_active();
         let after = cluster.nodes[now].status().unwrap();

@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tenure_tests::cluster::SOON;
-use tenure_tests::control::value_of;
+use tenure_tests::cluster::WAIT_TIMEOUT;
+use tenure_tests::control::parse_value;
 use tenure_tests::linear::{Action, Operation, linearizable};
 use tenure_tests::{CallError, Cluster, ClusterOptions, Control, Random, Scenario, scale};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 /// The longest that a paused node can block a client.
-const CALL_BOUND: Duration = Duration::from_millis(500);
+const CALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// A range of pause durations in milliseconds, all longer than the maximum election timeout.
 const PAST_ELECTION: (u64, u64) = (900, 2_200);
 const REGISTERS: u64 = 4;
@@ -46,13 +46,13 @@ impl Client {
     fn call(&mut self, target: usize, line: &str) -> Option<Result<String, CallError>> {
         let connection = &mut self.connections[target];
         if connection.is_none() {
-            *connection = Control::connect(self.controls[target], CALL_BOUND).ok();
+            *connection = Control::connect(self.controls[target], CALL_TIMEOUT).ok();
         }
-        let answer = connection.as_mut()?.call(line);
-        if answer.as_ref().is_err_and(CallError::is_unknown) {
+        let response = connection.as_mut()?.call(line);
+        if response.as_ref().is_err_and(CallError::is_unknown) {
             *connection = None;
         }
-        Some(answer)
+        Some(response)
     }
 
     fn step(&mut self) {
@@ -64,9 +64,9 @@ impl Client {
         let called = self.now();
         match self.random.below(10) {
             0..=5 => {
-                let how = *self.random.pick(self.reads);
-                if let Some(Ok(answer)) = self.call(any, &format!("{how} {key}")) {
-                    let value = value_of(&answer).and_then(|text| text.parse().ok());
+                let command = *self.random.pick(self.reads);
+                if let Some(Ok(response)) = self.call(any, &format!("{command} {key}")) {
+                    let value = parse_value(&response).and_then(|text| text.parse().ok());
                     self.record(&key, Action::Read(value), called, true);
                 }
             }
@@ -78,35 +78,35 @@ impl Client {
                 } else {
                     self.leader
                 };
-                let answer = self.call(target, &format!("put {key} {new}"));
-                self.wrote(&key, Action::Write(new), called, target, answer);
+                let response = self.call(target, &format!("put {key} {new}"));
+                self.record_write(&key, Action::Write(new), called, target, response);
             }
             _ => {
                 let target = self.leader;
                 let expected = self.seen.get(&key).copied();
                 let text = expected.map_or("-".to_owned(), |value| value.to_string());
-                let answer = self.call(target, &format!("cas {key} {text} {new}"));
+                let response = self.call(target, &format!("cas {key} {text} {new}"));
                 // A failed compare-and-set is a read of the current value.
-                if let Some(Err(CallError::Conflict(found))) = &answer
+                if let Some(Err(CallError::Conflict(found))) = &response
                     && !found.is_empty()
                 {
                     self.record(&key, Action::Read(found.parse().ok()), called, true);
                     return;
                 }
-                self.wrote(&key, Action::Swap(expected, new), called, target, answer);
+                self.record_write(&key, Action::Swap(expected, new), called, target, response);
             }
         }
     }
 
-    fn wrote(
+    fn record_write(
         &mut self,
         key: &str,
         action: Action,
         called: u64,
         target: usize,
-        answer: Option<Result<String, CallError>>,
+        response: Option<Result<String, CallError>>,
     ) {
-        match answer {
+        match response {
             Some(Ok(_)) => {
                 self.leader = target;
                 self.record(key, action, called, true);
@@ -121,13 +121,13 @@ impl Client {
         }
     }
 
-    fn record(&mut self, key: &str, action: Action, called: u64, answered: bool) {
-        let returned = answered.then(|| self.now());
+    fn record(&mut self, key: &str, action: Action, called: u64, completed: bool) {
+        let returned = completed.then(|| self.now());
         let value = match action {
             Action::Read(value) => value,
             Action::Write(value) | Action::Swap(_, value) => Some(value),
         };
-        if let (true, Some(value)) = (answered, value) {
+        if let (true, Some(value)) = (completed, value) {
             self.seen.insert(key.to_owned(), value);
         }
         self.recorded.fetch_add(1, Ordering::Relaxed);
@@ -156,7 +156,7 @@ fn start_clients(
 ) -> Clients {
     let stop = Arc::new(AtomicBool::new(false));
     let recorded = Arc::new(AtomicU64::new(0));
-    let began = Instant::now();
+    let started = Instant::now();
     let threads = (1..=12)
         .map(|number| {
             let controls = cluster.controls();
@@ -167,7 +167,7 @@ fn start_clients(
                 leader: 0,
                 reads,
                 random: random.fork(),
-                began,
+                began: started,
                 histories: Histories::new(),
                 recorded: Arc::clone(&recorded),
                 seen: BTreeMap::new(),
@@ -203,12 +203,12 @@ impl Clients {
     }
 }
 
-fn judge(histories: &Histories) -> Result<(), String> {
+fn check_histories(histories: &Histories) -> Result<(), String> {
     for (key, history) in histories {
         if !linearizable(history) {
-            let mut shown = history.clone();
-            shown.sort_by_key(|operation| operation.called);
-            let lines: Vec<String> = shown
+            let mut sorted = history.clone();
+            sorted.sort_by_key(|operation| operation.called);
+            let lines: Vec<String> = sorted
                 .iter()
                 .map(|operation| format!("{operation:?}"))
                 .collect();
@@ -225,15 +225,15 @@ fn reads_are_linearizable_under_faults() {
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let clients = start_clients(&cluster, &["get", "getri"], &mut random);
-    let end = Instant::now() + Duration::from_secs(20 * scale() as u64);
+    let deadline = Instant::now() + Duration::from_secs(20 * scale() as u64);
     // A slow machine needs longer to record enough operations.
-    let give_up = end + Duration::from_secs(120);
+    let give_up = deadline + Duration::from_secs(120);
     let has_too_few = || clients.recorded.load(Ordering::Relaxed) <= OPERATIONS_MIN;
-    while Instant::now() < end || (has_too_few() && Instant::now() < give_up) {
+    while Instant::now() < deadline || (has_too_few() && Instant::now() < give_up) {
         let leader = cluster.wait_active();
         let other = (leader + 1 + random.below(2) as usize) % 3;
-        let what = random.below(5);
-        match what {
+        let fault = random.below(5);
+        match fault {
             0 | 1 => {
                 cluster.process(leader).pause();
                 thread::sleep(Duration::from_millis(
@@ -261,7 +261,7 @@ fn reads_are_linearizable_under_faults() {
     }
     let histories = clients.finish();
     let operations: usize = histories.values().map(Vec::len).sum();
-    scenario.say(format!(
+    scenario.log(format!(
         "{} histories, {operations} operations",
         histories.len()
     ));
@@ -269,7 +269,7 @@ fn reads_are_linearizable_under_faults() {
         operations as u64 > OPERATIONS_MIN,
         "too few operations to prove anything"
     );
-    if let Err(found) = judge(&histories) {
+    if let Err(found) = check_histories(&histories) {
         let path = scenario.dir().join("history.txt");
         std::fs::write(&path, &found).unwrap();
         panic!(
@@ -284,7 +284,7 @@ fn reads_are_linearizable_under_faults() {
 /// Tests the checker itself. It must detect reads of local state that use neither the leader lease
 /// nor ReadIndex.
 #[test]
-fn local_reads_are_found_out() {
+fn checker_detects_stale_local_reads() {
     let scenario = Scenario::new("checker_detects_stale_local_reads");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
@@ -296,8 +296,8 @@ fn local_reads_are_found_out() {
         thread::sleep(Duration::from_millis(PAST_ELECTION.1));
         cluster.process(leader).resume();
         thread::sleep(Duration::from_millis(300));
-        if judge(&clients.finish()).is_err() {
-            scenario.say(format!("found in round {round}"));
+        if check_histories(&clients.finish()).is_err() {
+            scenario.log(format!("found in round {round}"));
             return;
         }
     }
@@ -306,23 +306,23 @@ fn local_reads_are_found_out() {
 
 /// A resumed leader's response to a call that was queued while it was paused, with the key's values
 /// from before and during the pause.
-struct Woken {
-    answer: Result<String, CallError>,
+struct ResumedCall {
+    response: Result<String, CallError>,
     old: u64,
     new: u64,
 }
 
-fn wake_with(cluster: &mut Cluster, key: &str, round: u64, line: &str) -> Woken {
+fn call_paused_leader(cluster: &mut Cluster, key: &str, round: u64, line: &str) -> ResumedCall {
     let (old, new) = (round * 10 + 1, round * 10 + 2);
     let leader = cluster.wait_active();
-    let mut control = Control::connect(cluster.nodes[leader].control, SOON).unwrap();
+    let mut control = Control::connect(cluster.nodes[leader].control, WAIT_TIMEOUT).unwrap();
     control.put(key, &old.to_string()).unwrap();
     // Make sure that the connection is fully set up before the pause.
     control.read("get", key).unwrap();
     cluster.process(leader).pause();
     let paused = Instant::now();
     let other = cluster.wait_other_active(leader);
-    tenure_tests::eventually("a write at the new leader", SOON, || {
+    tenure_tests::eventually("a write at the new leader", WAIT_TIMEOUT, || {
         cluster.nodes[other].connect()?.put(key, &new.to_string())
     });
     println!(
@@ -333,8 +333,8 @@ fn wake_with(cluster: &mut Cluster, key: &str, round: u64, line: &str) -> Woken 
     // is the first thing that the leader reads.
     control.send(line).unwrap();
     cluster.process(leader).resume();
-    let answer = control.receive();
-    Woken { answer, old, new }
+    let response = control.receive();
+    ResumedCall { response, old, new }
 }
 
 /// A leader that was paused past its lease serves no stale read, and acknowledges no write that is
@@ -344,26 +344,28 @@ fn a_paused_leader_is_never_stale() {
     let scenario = Scenario::new("a_paused_leader_is_never_stale");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     for round in 0..2 * scale() as u64 {
-        for how in ["get", "getri"] {
-            let woken = wake_with(&mut cluster, "p/read", round, &format!("{how} p/read"));
-            scenario.say(format!("{how} after the pause: {:?}", woken.answer));
-            if let Ok(answer) = &woken.answer {
+        for command in ["get", "getri"] {
+            let resumed =
+                call_paused_leader(&mut cluster, "p/read", round, &format!("{command} p/read"));
+            scenario.log(format!("{command} after the pause: {:?}", resumed.response));
+            if let Ok(response) = &resumed.response {
                 assert_eq!(
-                    value_of(answer),
-                    Some(woken.new.to_string()),
+                    parse_value(response),
+                    Some(resumed.new.to_string()),
                     "a stale read"
                 );
             }
         }
         let late = format!("k/late/{round}");
-        let woken = wake_with(&mut cluster, "p/write", round, &format!("put {late} late"));
-        scenario.say(format!("put after the pause: {:?}", woken.answer));
+        let resumed =
+            call_paused_leader(&mut cluster, "p/write", round, &format!("put {late} late"));
+        scenario.log(format!("put after the pause: {:?}", resumed.response));
         cluster.wait_caught_up();
         let active = cluster.wait_active();
-        let found = tenure_tests::eventually("a read", SOON, || {
+        let found = tenure_tests::eventually("a read", WAIT_TIMEOUT, || {
             cluster.nodes[active].connect()?.read("getri", &late)
         });
-        match woken.answer {
+        match resumed.response {
             // An acknowledged write must be present.
             Ok(_) => assert_eq!(found.as_deref(), Some("late"), "acknowledged and lost"),
             Err(error) if error.is_unknown() => {}
@@ -372,14 +374,14 @@ fn a_paused_leader_is_never_stale() {
     }
     // As a control, a local read on the resumed leader is stale, and the checker detects it.
     for round in 0..20 {
-        let woken = wake_with(&mut cluster, "p/local", round, "getlocal p/local");
-        let value = woken
-            .answer
+        let resumed = call_paused_leader(&mut cluster, "p/local", round, "getlocal p/local");
+        let value = resumed
+            .response
             .ok()
-            .and_then(|answer| value_of(&answer)?.parse().ok());
+            .and_then(|response| parse_value(&response)?.parse().ok());
         let history = [
-            (Action::Write(woken.old), 0),
-            (Action::Write(woken.new), 2),
+            (Action::Write(resumed.old), 0),
+            (Action::Write(resumed.new), 2),
             (Action::Read(value), 4),
         ];
         let history = history.map(|(action, at)| Operation {
@@ -387,7 +389,7 @@ fn a_paused_leader_is_never_stale() {
             called: at,
             returned: Some(at + 1),
         });
-        if value == Some(woken.old) {
+        if value == Some(resumed.old) {
             assert!(!linearizable(&history), "the checker missed a stale read");
             return;
         }

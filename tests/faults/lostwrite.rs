@@ -10,7 +10,7 @@ use tenure_tests::lostwrite::{Disk, cut_power, preload};
 use tenure_tests::{Random, Scenario};
 
 /// Runs the test function `step` in a child process with the library preloaded.
-fn on_library(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf) {
+fn run_preloaded(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf) {
     let (root, mirror) = (scenario.dir().join("root"), scenario.dir().join("mirror"));
     let mut command = tenure_tests::command(std::env::current_exe().expect("own path"));
     let step = format!("lostwrite::{step}");
@@ -28,7 +28,7 @@ fn on_library(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf
 }
 
 /// Returns the working directory if this is the preloaded child process.
-fn inside() -> Option<PathBuf> {
+fn preloaded_root() -> Option<PathBuf> {
     let seed = std::env::var("LOSTWRITE_STEP_SEED").ok();
     seed.and_then(|_| std::env::var("LOSTWRITE_ROOT").ok())
         .map(PathBuf::from)
@@ -38,7 +38,7 @@ fn sync_dir(path: &Path) {
     File::open(path).unwrap().sync_all().unwrap();
 }
 
-fn durable(path: &Path, text: &str) {
+fn write_synced(path: &Path, text: &str) {
     let mut file = File::create(path).unwrap();
     file.write_all(text.as_bytes()).unwrap();
     file.sync_all().unwrap();
@@ -46,9 +46,9 @@ fn durable(path: &Path, text: &str) {
 
 #[test]
 fn step_names_and_bytes() {
-    let Some(root) = inside() else { return };
+    let Some(root) = preloaded_root() else { return };
     // Only synced content survives.
-    durable(&root.join("a"), "hello");
+    write_synced(&root.join("a"), "hello");
     let mut a = OpenOptions::new()
         .append(true)
         .open(root.join("a"))
@@ -74,10 +74,10 @@ fn step_names_and_bytes() {
     for (name, synced) in [("kept", true), ("reverted", false)] {
         let dir = root.join(name);
         fs::create_dir(&dir).unwrap();
-        durable(&dir.join("CURRENT"), "old");
-        durable(&dir.join("tmp"), "new");
+        write_synced(&dir.join("CURRENT"), "old");
+        write_synced(&dir.join("tmp"), "new");
         fs::rename(dir.join("tmp"), dir.join("CURRENT")).unwrap();
-        durable(&dir.join("gone"), "x");
+        write_synced(&dir.join("gone"), "x");
         fs::remove_file(dir.join("gone")).unwrap();
         if synced {
             sync_dir(&dir);
@@ -85,7 +85,7 @@ fn step_names_and_bytes() {
     }
     // A hard link, and a directory that is renamed with its contents.
     fs::create_dir(root.join("from")).unwrap();
-    durable(&root.join("from/data"), "moved");
+    write_synced(&root.join("from/data"), "moved");
     fs::hard_link(root.join("from/data"), root.join("from/link")).unwrap();
     sync_dir(&root.join("from"));
     fs::rename(root.join("from"), root.join("to")).unwrap();
@@ -93,7 +93,7 @@ fn step_names_and_bytes() {
     // A reused inode number belongs to a new file.
     for n in 0..20 {
         let path = root.join("again");
-        durable(&path, &format!("round {n}"));
+        write_synced(&path, &format!("round {n}"));
         fs::remove_file(&path).unwrap();
     }
     let mut again = File::create(root.join("again")).unwrap();
@@ -103,7 +103,7 @@ fn step_names_and_bytes() {
 #[test]
 fn only_what_was_synced_survives() {
     let scenario = Scenario::new("only_what_was_synced_survives");
-    let (root, mirror) = on_library(&scenario, "step_names_and_bytes", &Disk::default());
+    let (root, mirror) = run_preloaded(&scenario, "step_names_and_bytes", &Disk::default());
     assert_eq!(fs::read(root.join("a")).unwrap(), b"hello world");
     let lost = cut_power(&root, &mirror, None).unwrap();
     let read = |name: &str| fs::read_to_string(root.join(name)).ok();
@@ -130,7 +130,7 @@ fn only_what_was_synced_survives() {
 
 #[test]
 fn step_random_file() {
-    let Some(root) = inside() else { return };
+    let Some(root) = preloaded_root() else { return };
     let seed = std::env::var("LOSTWRITE_STEP_SEED")
         .unwrap()
         .parse()
@@ -170,7 +170,7 @@ fn step_random_file() {
 #[test]
 fn a_file_survives_as_it_was_last_synced() {
     let scenario = Scenario::new("a_file_survives_as_it_was_last_synced");
-    let (root, mirror) = on_library(&scenario, "step_random_file", &Disk::default());
+    let (root, mirror) = run_preloaded(&scenario, "step_random_file", &Disk::default());
     let expected = fs::read(root.with_extension("expected")).unwrap();
     cut_power(&root, &mirror, None).unwrap();
     assert!(
@@ -181,13 +181,13 @@ fn a_file_survives_as_it_was_last_synced() {
 
 /// As a control, ignoring a sync must lose the file.
 #[test]
-fn a_swallowed_sync_loses_the_file() {
+fn ignored_sync_loses_the_file() {
     let scenario = Scenario::new("ignored_sync_loses_the_file");
     let disk = Disk {
         ignore_sync: vec!["kept/".to_owned()],
         ..Disk::default()
     };
-    let (root, mirror) = on_library(&scenario, "step_names_and_bytes", &disk);
+    let (root, mirror) = run_preloaded(&scenario, "step_names_and_bytes", &disk);
     cut_power(&root, &mirror, None).unwrap();
     assert!(!root.join("kept/CURRENT").exists());
     assert!(root.join("reverted/CURRENT").exists());

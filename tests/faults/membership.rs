@@ -14,7 +14,7 @@ use tenure_proto::internal::{
 use tenure_raft::identity::NodeKey;
 use tenure_raft::peers::{JoinPin, Peers};
 use tenure_raft::tls::PeerTlsOptions;
-use tenure_tests::cluster::SOON;
+use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::ports::free_address;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually};
 use tonic::Code;
@@ -28,16 +28,16 @@ fn a_new_node_joins_under_load() {
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 4, "join", &mut random);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let index = cluster.add("n4", "n4");
     cluster.restart(index);
     cluster.join(index);
     cluster.wait_voters(4);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     // Any member accepts a join token, so a fifth node joins through a follower.
     let index = cluster.add("n5", "n5");
     cluster.restart(index);
-    let token = cluster.mint(60_000);
+    let token = cluster.create_join_token(60_000);
     let follower = (cluster.wait_active() + 1) % 3;
     let address = cluster.nodes[follower].peer;
     cluster.nodes[index]
@@ -56,7 +56,7 @@ fn a_wiped_node_replaces_its_old_id() {
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 4, "wiped", &mut random);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     for index in [1, 2, 0] {
         let old = cluster.nodes[index].status().unwrap().id;
         cluster.kill(index);
@@ -68,7 +68,7 @@ fn a_wiped_node_replaces_its_old_id() {
         let status = cluster.nodes[index].status().unwrap();
         assert!(status.id > old, "{status:?}");
         assert!(!status.voters.contains(&old), "{status:?}");
-        load.wait_acked(20, SOON);
+        load.wait_acked(20, WAIT_TIMEOUT);
     }
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
@@ -83,19 +83,20 @@ fn nodes_that_move_find_each_other() {
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 4, "moved", &mut random);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     cluster.kill_all();
     // Each node takes another node's previous address.
-    let places: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.peer).collect();
+    let addresses: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.peer).collect();
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
-        node.peer = places[(index + 1) % 3];
-        for place in &places {
-            node.arguments.extend(["--seed".into(), place.to_string()]);
+        node.peer = addresses[(index + 1) % 3];
+        for address in &addresses {
+            node.arguments
+                .extend(["--seed".into(), address.to_string()]);
         }
     }
     cluster.restart_all();
     cluster.wait_active();
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     for round in 0..3 {
         let moving = (cluster.wait_active() + round) % 3;
         cluster.kill(moving);
@@ -103,7 +104,7 @@ fn nodes_that_move_find_each_other() {
         node.peer = free_address();
         node.arguments.clear();
         cluster.restart(moving);
-        load.wait_acked(50, SOON);
+        load.wait_acked(50, WAIT_TIMEOUT);
         cluster.wait_voters(3);
     }
     let ledger = load.finish();
@@ -112,37 +113,37 @@ fn nodes_that_move_find_each_other() {
 
 /// A used join token admits only the node that used it. Expired and forged tokens admit none.
 #[test]
-fn tokens_are_for_one_node_and_a_short_time() {
+fn join_tokens_are_single_node_and_expire() {
     let scenario = Scenario::new("join_tokens_are_single_node_and_expire");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 1));
     let first = cluster.add("n2", "n2");
     let second = cluster.add("n3", "n3");
     cluster.restart(first);
     cluster.restart(second);
-    let token = cluster.mint(60_000);
+    let token = cluster.create_join_token(60_000);
     cluster.join_with(first, &token).unwrap();
-    let refused = cluster.join_with(second, &token).unwrap_err();
+    let error = cluster.join_with(second, &token).unwrap_err();
     assert!(
-        format!("{refused:?}").contains("the cluster refused"),
-        "another key: {refused}"
+        format!("{error:?}").contains("the cluster refused"),
+        "another key: {error}"
     );
     // Expiry is measured in cluster time, so wait for that to pass.
-    let short = cluster.mint(1_500);
-    let minted: u64 = cluster.nodes[0].call("time").unwrap().parse().unwrap();
-    eventually("cluster time passes", SOON, || {
+    let short = cluster.create_join_token(1_500);
+    let issued_at: u64 = cluster.nodes[0].call("time").unwrap().parse().unwrap();
+    eventually("cluster time passes", WAIT_TIMEOUT, || {
         let now: u64 = cluster.nodes[0].call("time").unwrap().parse().unwrap();
-        if now > minted + 1_600 {
+        if now > issued_at + 1_600 {
             Ok(())
         } else {
             Err(now)
         }
     });
-    let refused = cluster.join_with(second, &short).unwrap_err();
+    let error = cluster.join_with(second, &short).unwrap_err();
     assert!(
-        format!("{refused:?}").contains("the cluster refused"),
-        "expired: {refused}"
+        format!("{error:?}").contains("the cluster refused"),
+        "expired: {error}"
     );
-    let mut forged = cluster.mint(60_000);
+    let mut forged = cluster.create_join_token(60_000);
     // The token has the right cluster and keys, but the wrong secret.
     let middle = "tenure-join.".len() + 40;
     let other = if forged.as_bytes()[middle] == b'A' {
@@ -151,10 +152,10 @@ fn tokens_are_for_one_node_and_a_short_time() {
         "A"
     };
     forged.replace_range(middle..=middle, other);
-    let refused = cluster.join_with(second, &forged).unwrap_err();
+    let error = cluster.join_with(second, &forged).unwrap_err();
     assert!(
-        format!("{refused:?}").contains("the cluster refused"),
-        "forged: {refused}"
+        format!("{error:?}").contains("the cluster refused"),
+        "forged: {error}"
     );
     for garbage in ["x", "tenure-join.", "tenure-join.AAAA"] {
         cluster.join_with(second, garbage).unwrap_err();
@@ -172,17 +173,17 @@ fn tokens_are_for_one_node_and_a_short_time() {
 
 /// A removed node cannot read through the others or disrupt them.
 #[test]
-fn a_removed_node_is_a_stranger() {
+fn removed_node_cannot_read_or_disrupt() {
     let scenario = Scenario::new("removed_node_cannot_read_or_disrupt");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 4));
     let load = Load::start(&cluster.controls(), 4, "removed", &mut random);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let leader = cluster.wait_active();
     let victim = (leader + 1) % 4;
     let id = cluster.nodes[victim].status().unwrap().id;
     cluster.nodes[leader].call(&format!("remove {id}")).unwrap();
-    eventually("it is gone", SOON, || {
+    eventually("it is gone", WAIT_TIMEOUT, || {
         let status = cluster.nodes[leader]
             .status()
             .map_err(|error| error.to_string())?;
@@ -194,14 +195,16 @@ fn a_removed_node_is_a_stranger() {
         }
     });
     let term = cluster.nodes[leader].status().unwrap().term;
-    eventually("the removed node stops serving reads", SOON, || {
-        match cluster.nodes[victim].call("getri k/removed/0/0") {
-            Ok(answer) => Err(format!("it read {answer}")),
+    eventually(
+        "the removed node stops serving reads",
+        WAIT_TIMEOUT,
+        || match cluster.nodes[victim].call("getri k/removed/0/0") {
+            Ok(response) => Err(format!("it read {response}")),
             Err(_) => Ok(()),
-        }
-    });
+        },
+    );
     // By now it would have started an election if it could.
-    load.wait_acked(500, SOON);
+    load.wait_acked(500, WAIT_TIMEOUT);
     std::thread::sleep(Duration::from_secs(2));
     let status = cluster.nodes[leader].status().unwrap();
     assert_eq!(status.term, term, "the removed node disturbed the leader");
@@ -216,16 +219,16 @@ fn a_removed_node_is_a_stranger() {
 /// Fails if removal keeps the node's join token, or if new IDs are derived from the current
 /// membership.
 #[test]
-fn the_id_of_a_removed_node_is_not_given_again() {
+fn removed_node_id_is_not_reused() {
     let scenario = Scenario::new("removed_node_id_is_not_reused");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let index = cluster.add("n4", "n4");
     cluster.restart(index);
-    let token = cluster.mint(300_000);
+    let token = cluster.create_join_token(300_000);
     cluster.join_with(index, &token).unwrap();
     cluster.wait_voters(4);
     let old = cluster.nodes[index].status().unwrap().id;
-    eventually("it is removed", SOON, || {
+    eventually("it is removed", WAIT_TIMEOUT, || {
         let active = cluster.wait_active();
         cluster.nodes[active].call(&format!("remove {old}"))
     });
@@ -240,10 +243,10 @@ fn the_id_of_a_removed_node_is_not_given_again() {
         }
     }
     assert_eq!(cluster.restart(index).id, 0, "it has no id any more");
-    let refused = cluster.join_with(index, &token).unwrap_err();
+    let error = cluster.join_with(index, &token).unwrap_err();
     assert!(
-        format!("{refused:?}").contains("the cluster refused"),
-        "by its old token: {refused}"
+        format!("{error:?}").contains("the cluster refused"),
+        "by its old token: {error}"
     );
     cluster.join(index);
     cluster.wait_voters(4);
@@ -254,7 +257,7 @@ fn the_id_of_a_removed_node_is_not_given_again() {
 /// A non-member has its own certificate and knows the cluster ID. Every peer RPC rejects it,
 /// including a join without a valid token.
 #[test]
-fn a_stranger_is_refused_on_every_peer_rpc() {
+fn every_peer_rpc_rejects_non_members() {
     let scenario = Scenario::new("every_peer_rpc_rejects_non_members");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -264,22 +267,25 @@ fn a_stranger_is_refused_on_every_peer_rpc() {
         let address = cluster.nodes[index].peer;
         let dir = scenario.dir().join(format!("stranger{index}"));
         fs::create_dir_all(&dir).unwrap();
-        let codes = runtime.block_on(strange_calls(&dir, address, cluster_id));
+        let codes = runtime.block_on(call_as_non_member(&dir, address, cluster_id));
         for (rpc, code) in codes {
             assert!(
                 matches!(code, Code::PermissionDenied | Code::Unauthenticated),
                 "{rpc} on {address}: {code:?}"
             );
         }
-        plain_text_is_refused(address);
+        check_plaintext_is_rejected(address);
     }
     let after = cluster.nodes[0].status().unwrap();
-    assert_eq!(before.term, after.term, "a non-member's vote request raised the term");
+    assert_eq!(
+        before.term, after.term,
+        "a non-member's vote request raised the term"
+    );
     assert_eq!(before.voters, after.voters);
     cluster.verify(&tenure_tests::Ledger::default()).unwrap();
 }
 
-async fn strange_calls(
+async fn call_as_non_member(
     dir: &std::path::Path,
     address: SocketAddr,
     cluster_id: [u8; 16],
@@ -297,7 +303,7 @@ async fn strange_calls(
         node_id: 1,
         committed: false,
     });
-    let asked = wire::VoteRequest {
+    let vote_request = wire::VoteRequest {
         vote,
         last_log_id: Some(wire::LogId {
             term: 1_000,
@@ -325,28 +331,28 @@ async fn strange_calls(
     };
     let hand_over = wire::HandOverRequest { node_id: 1 };
     let mut codes = vec![
-        ("Append", answer(raft.append(tokio_once(append)).await)),
-        ("Vote", answer(raft.vote(asked).await)),
-        ("PreVote", answer(raft.pre_vote(asked).await)),
+        ("Append", status_code(raft.append(tokio_once(append)).await)),
+        ("Vote", status_code(raft.vote(vote_request).await)),
+        ("PreVote", status_code(raft.pre_vote(vote_request).await)),
         (
             "TransferLeader",
-            answer(raft.transfer_leader(transfer).await),
+            status_code(raft.transfer_leader(transfer).await),
         ),
         (
             "InstallSnapshot",
-            answer(raft.install_snapshot(tokio_once(chunk)).await),
+            status_code(raft.install_snapshot(tokio_once(chunk)).await),
         ),
         (
             "ReadIndex",
-            answer(raft.read_index(wire::ReadIndexRequest {}).await),
+            status_code(raft.read_index(wire::ReadIndexRequest {}).await),
         ),
         (
             "Status",
-            answer(raft.status(wire::PeerStatusRequest::default()).await),
+            status_code(raft.status(wire::PeerStatusRequest::default()).await),
         ),
         (
             "RequestHandOver",
-            answer(raft.request_hand_over(hand_over).await),
+            status_code(raft.request_hand_over(hand_over).await),
         ),
     ];
     let request = wire::JoinRequest {
@@ -357,16 +363,19 @@ async fn strange_calls(
         proof: Some(Proof::JoinToken(vec![7; 32].into())),
         ..Default::default()
     };
-    let passed_on = wire::JoinRequest {
+    let forwarded = wire::JoinRequest {
         forwarded_public_key: key.public_key(),
         ..request.clone()
     };
     let mut join = JoinServiceClient::new(channel);
     codes.push((
         "Join with a made up token",
-        answer(join.join(request).await),
+        status_code(join.join(request).await),
     ));
-    codes.push(("Join, pretending to be forwarded", answer(join.join(passed_on).await)));
+    codes.push((
+        "Join, pretending to be forwarded",
+        status_code(join.join(forwarded).await),
+    ));
     codes
 }
 
@@ -374,19 +383,19 @@ fn tokio_once<T: Send + 'static>(message: T) -> impl tonic::IntoStreamingRequest
     tokio_stream::once(message)
 }
 
-fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> Code {
+fn status_code<T>(result: Result<tonic::Response<T>, tonic::Status>) -> Code {
     result.map_or_else(|status| status.code(), |_| Code::Ok)
 }
 
 /// Checks that a plaintext connection gets no HTTP/2 response.
-fn plain_text_is_refused(address: SocketAddr) {
+fn check_plaintext_is_rejected(address: SocketAddr) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let _ = stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0");
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
     // At most a TLS alert (content type 21), never an HTTP/2 frame.
-    assert!(answer.is_empty() || answer[0] == 21, "{answer:?}");
+    assert!(response.is_empty() || response[0] == 21, "{response:?}");
 }
 
 fn hex(text: &str) -> [u8; 16] {

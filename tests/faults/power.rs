@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use tenure_tests::cluster::SOON;
+use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::lostwrite::Disk;
 use tenure_tests::process::copy_dir;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually, scale};
@@ -23,7 +23,7 @@ fn options(nodes: usize) -> ClusterOptions {
 }
 
 /// Makes the disk ignore syncs of these paths, from the next start on.
-fn swallow(cluster: &mut Cluster, paths: &[&str]) {
+fn ignore_syncs(cluster: &mut Cluster, paths: &[&str]) {
     if let Some(disk) = &mut cluster.options.disk {
         disk.ignore_sync = paths.iter().map(|path| (*path).to_owned()).collect();
     }
@@ -36,7 +36,7 @@ fn power_cuts(name: &str, nodes: usize, rounds: usize) {
     let mut lost_bytes = 0;
     let mut load = Load::start(&cluster.controls(), 8, "power", &mut random);
     for round in 0..rounds {
-        load.wait_acked(random.between(1, 300), SOON);
+        load.wait_acked(random.between(1, 300), WAIT_TIMEOUT);
         if round % 3 == 2 {
             // Also lose power during a snapshot.
             let _ = cluster.nodes[random.below(nodes as u64) as usize].call("snapshot");
@@ -48,7 +48,7 @@ fn power_cuts(name: &str, nodes: usize, rounds: usize) {
         lost_bytes += lost.bytes;
         cluster.restart_all();
         cluster.wait_active();
-        scenario.say(format!(
+        scenario.log(format!(
             "round {round}: {lost:?}, {} acknowledged",
             load.acked()
         ));
@@ -64,10 +64,13 @@ fn power_cuts(name: &str, nodes: usize, rounds: usize) {
             load.continue_from(ledger);
         }
     }
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
-    assert!(lost_bytes > 0, "no data was lost, so the test proves nothing");
+    assert!(
+        lost_bytes > 0,
+        "no data was lost, so the test proves nothing"
+    );
 }
 
 #[test]
@@ -83,72 +86,72 @@ fn power_cut_of_all_nodes() {
 /// As a control, syncs of the log and its marker are ignored. The check must detect the lost
 /// writes.
 #[test]
-fn swallowed_syncs_are_found() {
+fn ignored_syncs_are_detected() {
     let scenario = Scenario::new("ignored_syncs_are_detected");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, options(3));
     // The cluster's setup is on disk, but later writes will not be.
     cluster.cut_power(None);
-    swallow(&mut cluster, &["log/", "marker", "state/"]);
+    ignore_syncs(&mut cluster, &["log/", "marker", "state/"]);
     cluster.restart_all();
     let load = Load::start(&cluster.controls(), 8, "planted", &mut random);
-    load.wait_acked(200, SOON);
+    load.wait_acked(200, WAIT_TIMEOUT);
     cluster.cut_power(None);
     let ledger = load.finish();
-    swallow(&mut cluster, &[]);
+    ignore_syncs(&mut cluster, &[]);
     cluster.restart_all();
     cluster.wait_active();
     let found = cluster
         .verify(&ledger)
         .expect_err("the injected bug was not detected");
     assert!(found.contains("lost"), "{found}");
-    scenario.say(format!("found: {found}"));
+    scenario.log(format!("found: {found}"));
 }
 
 /// Syncs of the log are ignored, but not those of the marker. The node detects that its log is too
 /// short, and refuses to start.
 #[test]
-fn lost_log_syncs_are_refused_at_start() {
+fn lost_log_syncs_prevent_startup() {
     let scenario = Scenario::new("lost_log_syncs_prevent_startup");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, options(1));
     cluster.cut_power(None);
-    swallow(&mut cluster, &["log/"]);
+    ignore_syncs(&mut cluster, &["log/"]);
     cluster.restart_all();
     let load = Load::start(&cluster.controls(), 4, "planted", &mut random);
-    load.wait_acked(100, SOON);
+    load.wait_acked(100, WAIT_TIMEOUT);
     cluster.cut_power(None);
     drop(load);
-    swallow(&mut cluster, &[]);
+    ignore_syncs(&mut cluster, &[]);
     refuses_to_start(&mut cluster, 0);
 }
 
 /// A node also refuses to start if its log was replaced with an older copy, as when a disk is
 /// restored from a backup.
 #[test]
-fn older_log_is_refused_at_start() {
+fn older_log_prevents_startup() {
     let scenario = Scenario::new("older_log_prevents_startup");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 4, "older", &mut random);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let victim = (0..3)
         .find(|&index| index != cluster.wait_active())
         .unwrap();
     cluster.kill(victim);
     let log = cluster.nodes[victim].data.join("log");
-    let kept = scenario.dir().join("older-log");
-    copy_dir(&log, &kept).unwrap();
+    let backup = scenario.dir().join("older-log");
+    copy_dir(&log, &backup).unwrap();
     cluster.restart(victim);
     cluster.wait_caught_up();
-    load.wait_acked(100, SOON);
+    load.wait_acked(100, WAIT_TIMEOUT);
     cluster.wait_caught_up();
     cluster.kill(victim);
     fs::remove_dir_all(&log).unwrap();
-    copy_dir(&kept, &log).unwrap();
+    copy_dir(&backup, &log).unwrap();
     refuses_to_start(&mut cluster, victim);
     // The others keep serving, and the wiped node rejoins with a new ID.
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let old_id = {
         let active = cluster.wait_active();
         let voters = cluster.nodes[active].status().unwrap().voters;
@@ -173,12 +176,12 @@ fn older_log_is_refused_at_start() {
 
 fn refuses_to_start(cluster: &mut Cluster, index: usize) {
     cluster.spawn(index);
-    let end = cluster
+    let exit = cluster
         .process(index)
-        .wait_exit(SOON)
+        .wait_exit(WAIT_TIMEOUT)
         .expect("it must not run on a shorter log");
-    assert_eq!(end.code(), Some(3), "{}", cluster.nodes[index].log_tail());
-    let log = eventually("the error is logged", SOON, || {
+    assert_eq!(exit.code(), Some(3), "{}", cluster.nodes[index].log_tail());
+    let log = eventually("the error is logged", WAIT_TIMEOUT, || {
         let log = cluster.nodes[index].log();
         if log.contains("start refused") {
             Ok(log)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tenure_tests::cluster::SOON;
+use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Scenario, eventually};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
@@ -21,7 +21,9 @@ const SWAP: &[&str] = &[
 type State = BTreeMap<String, String>;
 
 fn state(cluster: &Cluster, index: usize) -> State {
-    let dumped = eventually("the node responds", SOON, || cluster.nodes[index].call("dump"));
+    let dumped = eventually("the node responds", WAIT_TIMEOUT, || {
+        cluster.nodes[index].call("dump")
+    });
     let dumped: Value = serde_json::from_str(&dumped).unwrap();
     let rows = dumped["records"].as_array().unwrap();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -31,7 +33,7 @@ fn state(cluster: &Cluster, index: usize) -> State {
 }
 
 fn put(cluster: &mut Cluster, key: &str, value: &str) {
-    eventually("a write succeeds", SOON, || {
+    eventually("a write succeeds", WAIT_TIMEOUT, || {
         let active = cluster.wait_active();
         cluster.nodes[active].call(&format!("put {key} {value}"))
     });
@@ -76,7 +78,7 @@ fn killed_at_each_step_of_a_restore() {
             };
             let _ = cluster.nodes[victim].call(&format!("arm {failpoint} panic"));
             let restored = cluster.nodes[active].call(&format!("restore {file}"));
-            wait_death(&mut cluster, victim, failpoint);
+            wait_for_crash(&mut cluster, victim, failpoint);
             assert_eq!(restored.is_ok(), !victim_leads, "{failpoint}: {restored:?}");
             cluster.restart(victim);
             cluster.wait_active();
@@ -88,14 +90,14 @@ fn killed_at_each_step_of_a_restore() {
             for index in 0..3 {
                 assert!(state(&cluster, index) == saved, "{failpoint}: node {index}");
             }
-            scenario.say(format!("{failpoint}, on the leader: {victim_leads}"));
+            scenario.log(format!("{failpoint}, on the leader: {victim_leads}"));
         }
     }
 }
 
 /// The node dies while chunks are being staged. Nothing is restored, and the chunks are deleted.
 #[test]
-fn killed_while_pieces_are_staged() {
+fn killed_while_chunks_are_staged() {
     let scenario = Scenario::new("killed_while_chunks_are_staged");
     let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(NODE, 1));
     cluster.bootstrap();
@@ -108,26 +110,28 @@ fn killed_while_pieces_are_staged() {
     put(&mut cluster, "k/0", "later");
     let _ = cluster.nodes[0].call("arm apply::after 1*off->panic");
     assert!(cluster.nodes[0].call(&format!("restore {file}")).is_err());
-    wait_death(&mut cluster, 0, "apply::after");
+    wait_for_crash(&mut cluster, 0, "apply::after");
     cluster.restart(0);
     cluster.wait_active();
     assert_eq!(state(&cluster, 0)["k/0"], "later");
-    eventually("the staged chunks are deleted", SOON, || {
-        match cluster.nodes[0].call("staged").as_deref() {
+    eventually(
+        "the staged chunks are deleted",
+        WAIT_TIMEOUT,
+        || match cluster.nodes[0].call("staged").as_deref() {
             Ok("0") => Ok(()),
             other => Err(format!("{other:?}")),
-        }
-    });
+        },
+    );
     cluster.nodes[0].call(&format!("restore {file}")).unwrap();
     cluster.wait_active();
     assert_eq!(state(&cluster, 0)["k/0"], "saved");
 }
 
-fn wait_death(cluster: &mut Cluster, index: usize, failpoint: &str) {
-    let end = Instant::now() + SOON;
-    while cluster.nodes[index].runs() {
+fn wait_for_crash(cluster: &mut Cluster, index: usize, failpoint: &str) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while cluster.nodes[index].is_running() {
         assert!(
-            Instant::now() < end,
+            Instant::now() < deadline,
             "{failpoint} was not reached\n{}",
             cluster.nodes[index].log_tail()
         );

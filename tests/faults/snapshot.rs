@@ -3,7 +3,7 @@
 
 use std::process::ExitStatus;
 
-use tenure_tests::cluster::SOON;
+use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually, scale};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
@@ -20,18 +20,22 @@ fn unstarted(scenario: &Scenario, nodes: usize) -> Cluster {
 /// Writes entries and takes snapshots until the active node has purged its log well past `below`.
 fn wait_purged(cluster: &Cluster, below: u64) {
     let active = cluster.wait_active();
-    eventually("a snapshot beyond the log of the others", SOON, || {
-        let _ = cluster.nodes[active].call("entries 60");
-        let _ = cluster.nodes[active].call("snapshot");
-        let status = cluster.nodes[active]
-            .status()
-            .map_err(|error| error.to_string())?;
-        if status.snapshot > below + 200 {
-            Ok(())
-        } else {
-            Err(format!("{status:?}"))
-        }
-    });
+    eventually(
+        "a snapshot beyond the log of the others",
+        WAIT_TIMEOUT,
+        || {
+            let _ = cluster.nodes[active].call("entries 60");
+            let _ = cluster.nodes[active].call("snapshot");
+            let status = cluster.nodes[active]
+                .status()
+                .map_err(|error| error.to_string())?;
+            if status.snapshot > below + 200 {
+                Ok(())
+            } else {
+                Err(format!("{status:?}"))
+            }
+        },
+    );
 }
 
 /// A new node joins a cluster whose log has been purged. It installs a snapshot under load and
@@ -44,19 +48,19 @@ fn learner_catches_up_by_snapshot_under_load() {
     cluster.bootstrap();
     cluster.nodes[0].call("fill 4000 2000").unwrap();
     let load = Load::start(&cluster.controls()[..1], 4, "learner", &mut random);
-    load.wait_acked(100, SOON);
+    load.wait_acked(100, WAIT_TIMEOUT);
     wait_purged(&cluster, 0);
     cluster.restart(1);
     let before = cluster.nodes[1].status().unwrap();
     cluster.join(1);
     cluster.wait_voters(2);
-    load.wait_acked(50, SOON);
+    load.wait_acked(50, WAIT_TIMEOUT);
     let status = cluster.nodes[1].status().unwrap();
     assert!(
         status.generation > before.generation,
         "no snapshot was installed: {status:?}"
     );
-    scenario.say(format!(
+    scenario.log(format!(
         "generation {}, {} acknowledged",
         status.generation,
         load.acked()
@@ -69,23 +73,23 @@ fn learner_catches_up_by_snapshot_under_load() {
 /// Makes a node lag until it needs a snapshot, and waits for it to die at the failpoint. Retries if
 /// the leader still had the missing entries.
 fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> ExitStatus {
-    let planted = format!("{failpoint}=panic");
+    let failpoints = format!("{failpoint}=panic");
     for _ in 0..8 {
-        let had = cluster.nodes[victim].status().unwrap();
+        let before = cluster.nodes[victim].status().unwrap();
         cluster.kill(victim);
-        eventually("fill", SOON, || {
+        eventually("fill", WAIT_TIMEOUT, || {
             let active = cluster.wait_active();
             cluster.nodes[active].call("fill 1000 2000")
         });
-        wait_purged(cluster, had.last_log);
+        wait_purged(cluster, before.last_log);
         let active = cluster.wait_active();
         let goal = cluster.nodes[active].status().unwrap().applied;
         let environment = &mut cluster.nodes[victim].environment;
-        environment.insert("FAILPOINTS".into(), planted.clone());
+        environment.insert("FAILPOINTS".into(), failpoints.clone());
         cluster.spawn(victim);
-        let end = eventually("it dies, or catches up by the log", SOON, || {
-            if let Some(end) = cluster.process(victim).exited() {
-                return Ok(Some(end));
+        let exit = eventually("it dies, or catches up by the log", WAIT_TIMEOUT, || {
+            if let Some(exit) = cluster.process(victim).exited() {
+                return Ok(Some(exit));
             }
             match cluster.nodes[victim].status() {
                 Ok(status) if status.applied >= goal => Ok(None),
@@ -93,8 +97,8 @@ fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> Exit
                 Err(error) => Err(error.to_string()),
             }
         });
-        if let Some(end) = end {
-            return end;
+        if let Some(exit) = exit {
+            return exit;
         }
     }
     panic!("{failpoint}: it was never sent a snapshot");
@@ -117,9 +121,9 @@ fn killed_while_a_snapshot_is_installed() {
         for failpoint in ["install::before_swap", "install::after_swap"] {
             let leader = cluster.wait_active();
             let victim = (leader + 1) % 3;
-            load.wait_acked(20, SOON);
+            load.wait_acked(20, WAIT_TIMEOUT);
             // Give it an older snapshot of its own, which the installed one must replace.
-            let had = eventually("a snapshot of its own", SOON, || {
+            let before = eventually("a snapshot of its own", WAIT_TIMEOUT, || {
                 let _ = cluster.nodes[victim].call("snapshot");
                 let status = cluster.nodes[victim]
                     .status()
@@ -130,37 +134,37 @@ fn killed_while_a_snapshot_is_installed() {
                     Err(format!("{status:?}"))
                 }
             });
-            let end = die_installing(&mut cluster, victim, failpoint);
+            let exit = die_installing(&mut cluster, victim, failpoint);
             let killed = cluster.process(victim).was_killed();
             assert!(
                 killed,
-                "{failpoint}: {end}\n{}",
+                "{failpoint}: {exit}\n{}",
                 cluster.nodes[victim].log_tail()
             );
             cluster.nodes[victim].environment.remove("FAILPOINTS");
             cluster.restart(victim);
             cluster.wait_caught_up();
-            let has = cluster.nodes[victim].status().unwrap();
+            let after = cluster.nodes[victim].status().unwrap();
             assert!(
-                has.generation > had.generation,
-                "{failpoint}: {had:?} {has:?}"
+                after.generation > before.generation,
+                "{failpoint}: {before:?} {after:?}"
             );
-            scenario.say(format!(
+            scenario.log(format!(
                 "{failpoint}: generation {} to {}",
-                had.generation, has.generation
+                before.generation, after.generation
             ));
         }
     }
     // Also kill it at random times, without a failpoint.
     for _ in 0..2 * scale() {
         let victim = (cluster.wait_active() + 1) % 3;
-        let had = cluster.nodes[victim].status().unwrap();
+        let before = cluster.nodes[victim].status().unwrap();
         cluster.kill(victim);
-        eventually("fill", SOON, || {
+        eventually("fill", WAIT_TIMEOUT, || {
             let active = cluster.wait_active();
             cluster.nodes[active].call("fill 2000 2000")
         });
-        wait_purged(&cluster, had.last_log);
+        wait_purged(&cluster, before.last_log);
         for _ in 0..3 {
             cluster.spawn(victim);
             std::thread::sleep(std::time::Duration::from_millis(random.between(50, 700)));
@@ -169,7 +173,7 @@ fn killed_while_a_snapshot_is_installed() {
         cluster.restart(victim);
         cluster.wait_caught_up();
     }
-    load.wait_acked(20, SOON);
+    load.wait_acked(20, WAIT_TIMEOUT);
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
 }

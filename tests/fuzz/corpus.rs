@@ -10,12 +10,12 @@ use std::{fs, path::Path};
 use tenure_tests::Random;
 
 /// Number of mutations per seed.
-const CHANGES: usize = 2_000;
+const MUTATIONS: usize = 2_000;
 /// Maximum input length.
 const BYTES_MAX: usize = 4_096;
 
 #[test]
-fn seeds_and_what_becomes_of_them() {
+fn fuzz_targets_pass_on_seeds_and_mutations() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus");
     for (name, target) in targets::TARGETS {
         let mut seeds: Vec<_> = fs::read_dir(corpus.join(name))
@@ -29,14 +29,14 @@ fn seeds_and_what_becomes_of_them() {
         let mut random = Random::new(1);
         for seed in &seeds {
             target(seed);
-            for _ in 0..CHANGES {
-                target(&changed(seed, &seeds, &mut random));
+            for _ in 0..MUTATIONS {
+                target(&mutate(seed, &seeds, &mut random));
             }
         }
     }
 }
 
-fn changed(seed: &[u8], seeds: &[Vec<u8>], random: &mut Random) -> Vec<u8> {
+fn mutate(seed: &[u8], seeds: &[Vec<u8>], random: &mut Random) -> Vec<u8> {
     let mut bytes = seed.to_vec();
     for _ in 0..=below(random, 4) {
         let at = below(random, bytes.len() + 1);

@@ -103,9 +103,9 @@ pub fn duration(bytes: &[u8]) {
         );
     }
     if let Ok(request) = text.parse::<TtlRequest>()
-        && let Some(asked) = request.asked()
+        && let Some(requested) = request.requested()
     {
-        assert!((1..=TTL_SECONDS_MAX).contains(&asked.as_seconds()));
+        assert!((1..=TTL_SECONDS_MAX).contains(&requested.as_seconds()));
     }
 }
 
@@ -161,8 +161,8 @@ pub fn archive(bytes: &[u8]) {
         let mut file = Vec::new();
         for some in bytes.chunks(size) {
             unpacker.push(some);
-            while let Some(piece) = unpacker.piece()? {
-                file.extend_from_slice(&piece);
+            while let Some(chunk) = unpacker.next_chunk()? {
+                file.extend_from_slice(&chunk);
             }
         }
         unpacker.finish()?;
@@ -173,11 +173,14 @@ pub fn archive(bytes: &[u8]) {
 
 /// A PROXY header parses the same whatever follows it, and a truncated one is never accepted.
 pub fn proxy_header(bytes: &[u8]) {
-    let read = proxy::read(bytes);
-    if let proxy::Read::Whole { length, .. } = read {
+    let read = proxy::parse_header(bytes);
+    if let proxy::ParsedHeader::Complete { length, .. } = read {
         assert!(length > 0 && length <= bytes.len());
-        assert_eq!(proxy::read(&bytes[..length]), read);
-        let part = proxy::read(&bytes[..length - 1]);
-        assert!(matches!(part, proxy::Read::Part | proxy::Read::Broken));
+        assert_eq!(proxy::parse_header(&bytes[..length]), read);
+        let part = proxy::parse_header(&bytes[..length - 1]);
+        assert!(matches!(
+            part,
+            proxy::ParsedHeader::Incomplete | proxy::ParsedHeader::Invalid
+        ));
     }
 }

@@ -11,7 +11,7 @@ use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 use crate::control::{CallError, Control, Status};
 use crate::invariants;
 use crate::ledger::{Ledger, Records};
-use crate::lostwrite::{self, Disk, Lost};
+use crate::lostwrite::{self, Disk, LostData};
 use crate::ports::free_address;
 use crate::process::Process;
 use crate::random::Random;
@@ -19,9 +19,9 @@ use crate::scenario::Scenario;
 use crate::wait::{eventually, try_eventually};
 
 /// The timeout for anything that takes a healthy cluster a second or two.
-pub const SOON: Duration = Duration::from_secs(30);
-const CALL_BOUND: Duration = Duration::from_secs(10);
-const GLANCE_BOUND: Duration = Duration::from_millis(400);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const QUICK_STATUS_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Settings shared by all nodes of a cluster.
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ pub struct Node {
     pub environment: BTreeMap<String, String>,
     /// Extra arguments for the next start.
     pub arguments: Vec<String>,
-    runs: usize,
+    start_count: usize,
 }
 
 impl Node {
@@ -84,7 +84,7 @@ impl Node {
             process: None,
             environment: BTreeMap::new(),
             arguments: Vec::new(),
-            runs: 0,
+            start_count: 0,
         }
     }
 
@@ -107,13 +107,13 @@ impl Node {
         if let Some(disk) = &options.disk {
             lostwrite::preload(&mut command, &self.data, &self.mirror, disk);
         }
-        let log = format!("{}.{}", self.name, self.runs);
-        self.runs += 1;
+        let log = format!("{}.{}", self.name, self.start_count);
+        self.start_count += 1;
         self.process = Some(Process::spawn(command, logs, &log).expect("start raft_node"));
     }
 
     /// Returns whether the process is running.
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.process
             .as_mut()
             .is_some_and(|process| process.exited().is_none())
@@ -121,7 +121,7 @@ impl Node {
 
     /// Connects to the control port.
     pub fn connect(&self) -> Result<Control, CallError> {
-        Control::connect(self.control, CALL_BOUND)
+        Control::connect(self.control, CALL_TIMEOUT)
             .map_err(|error| CallError::NotApplied(format!("{}: {error}", self.name)))
     }
 
@@ -136,25 +136,25 @@ impl Node {
     }
 
     /// Returns the status with a short timeout, so that a paused node does not delay every poll.
-    fn glance(&self) -> Result<Status, CallError> {
-        Control::connect(self.control, GLANCE_BOUND)
+    fn quick_status(&self) -> Result<Status, CallError> {
+        Control::connect(self.control, QUICK_STATUS_TIMEOUT)
             .map_err(|error| CallError::NotApplied(format!("{}: {error}", self.name)))?
             .status()
     }
 
     /// Waits until the control port responds. Panics immediately if the process exits.
     pub fn wait_up(&mut self) -> Status {
-        let bound = SOON;
-        let found = try_eventually(bound, || match self.status() {
+        let timeout = WAIT_TIMEOUT;
+        let found = try_eventually(timeout, || match self.status() {
             Ok(status) => Ok(Ok(status)),
             Err(error) => match self.process.as_mut().and_then(Process::exited) {
-                Some(end) => Ok(Err(format!("{} exited: {end}", self.name))),
+                Some(exit) => Ok(Err(format!("{} exited: {exit}", self.name))),
                 None => Err(error),
             },
         });
         match found {
             Ok(Ok(status)) => status,
-            Ok(Err(end)) => panic!("{end}\n{}", self.log_tail()),
+            Ok(Err(exit)) => panic!("{exit}\n{}", self.log_tail()),
             Err(error) => panic!("{} did not start: {error}\n{}", self.name, self.log_tail()),
         }
     }
@@ -227,8 +227,8 @@ impl Cluster {
     }
 
     /// Adds a node without starting it, and returns its index.
-    pub fn add(&mut self, name: &str, folder: &str) -> usize {
-        let mut node = Node::new(&self.dir, folder);
+    pub fn add(&mut self, name: &str, directory: &str) -> usize {
+        let mut node = Node::new(&self.dir, directory);
         node.name = name.to_owned();
         self.nodes.push(node);
         self.nodes.len() - 1
@@ -248,7 +248,7 @@ impl Cluster {
     /// Restarts all stopped nodes and waits until they respond.
     pub fn restart_all(&mut self) {
         let down: Vec<usize> = (0..self.nodes.len())
-            .filter(|&index| !self.nodes[index].runs())
+            .filter(|&index| !self.nodes[index].is_running())
             .collect();
         for &index in &down {
             self.spawn(index);
@@ -286,9 +286,9 @@ impl Cluster {
     }
 
     /// Simulates power loss: kills all nodes and discards their unsynced data.
-    pub fn cut_power(&mut self, mut torn: Option<&mut Random>) -> Lost {
+    pub fn cut_power(&mut self, mut torn: Option<&mut Random>) -> LostData {
         self.kill_all();
-        let mut lost = Lost::default();
+        let mut lost = LostData::default();
         for node in &self.nodes {
             let part = lostwrite::cut_power(&node.data, &node.mirror, torn.as_deref_mut());
             let part = part.expect("power cut");
@@ -301,8 +301,8 @@ impl Cluster {
     /// Joins a running node with a new token. Retries while another membership change is in
     /// progress.
     pub fn join(&mut self, index: usize) {
-        let token = self.mint(300_000);
-        eventually("join", SOON, || {
+        let token = self.create_join_token(300_000);
+        eventually("join", WAIT_TIMEOUT, || {
             let joined = self.join_with(index, &token);
             match &joined {
                 Err(error) if !error.to_string().contains("no member could be reached") => {
@@ -314,9 +314,9 @@ impl Cluster {
     }
 
     /// Requests a join token from the active node.
-    pub fn mint(&mut self, ttl_ms: u64) -> String {
+    pub fn create_join_token(&mut self, ttl_ms: u64) -> String {
         let active = self.wait_active();
-        eventually("a join token", SOON, || {
+        eventually("a join token", WAIT_TIMEOUT, || {
             self.nodes[active].call(&format!("mint {ttl_ms}"))
         })
     }
@@ -325,7 +325,7 @@ impl Cluster {
     pub fn join_with(&mut self, index: usize, token: &str) -> Result<String, CallError> {
         let active = self.wait_active();
         let address = self.nodes[active].peer;
-        let mut connection = Control::connect(self.nodes[index].control, SOON)
+        let mut connection = Control::connect(self.nodes[index].control, WAIT_TIMEOUT)
             .map_err(|error| CallError::NotApplied(error.to_string()))?;
         connection.call(&format!("join {address} {token}"))
     }
@@ -334,7 +334,7 @@ impl Cluster {
     pub fn active(&self) -> Option<usize> {
         let mut found: Option<(u64, usize)> = None;
         for (index, node) in self.nodes.iter().enumerate() {
-            if let Ok(status) = node.glance()
+            if let Ok(status) = node.quick_status()
                 && status.active
                 && found.is_none_or(|(term, _)| term < status.term)
             {
@@ -346,14 +346,14 @@ impl Cluster {
 
     /// Waits until a node is active.
     pub fn wait_active(&self) -> usize {
-        eventually("an active node", SOON, || {
+        eventually("an active node", WAIT_TIMEOUT, || {
             self.active().ok_or_else(|| self.states())
         })
     }
 
     /// Waits until a node other than `not` is active.
     pub fn wait_other_active(&self, not: usize) -> usize {
-        eventually("another active node", SOON, || {
+        eventually("another active node", WAIT_TIMEOUT, || {
             self.active()
                 .filter(|&index| index != not)
                 .ok_or_else(|| self.states())
@@ -362,7 +362,7 @@ impl Cluster {
 
     /// Waits until all running nodes see `count` voters, no learner and one leader.
     pub fn wait_voters(&self, count: usize) {
-        eventually("all nodes are voters", SOON * 2, || {
+        eventually("all nodes are voters", WAIT_TIMEOUT * 2, || {
             for node in &self.nodes {
                 let status = node.status().map_err(|error| error.to_string())?;
                 if status.voters.len() != count
@@ -379,10 +379,10 @@ impl Cluster {
     /// Waits until every running node has reached the active node's applied index.
     pub fn wait_caught_up(&mut self) {
         let active = self.wait_active();
-        let goal = eventually("status", SOON, || self.nodes[active].status()).applied;
+        let goal = eventually("status", WAIT_TIMEOUT, || self.nodes[active].status()).applied;
         for node in &mut self.nodes {
-            if node.runs() {
-                eventually("caught up", SOON, || match node.status() {
+            if node.is_running() {
+                eventually("caught up", WAIT_TIMEOUT, || match node.status() {
                     Ok(status) if status.applied >= goal => Ok(()),
                     Ok(status) => Err(format!("{}: {} of {goal}", node.name, status.applied)),
                     Err(error) => Err(format!("{}: {error}", node.name)),
@@ -400,7 +400,7 @@ impl Cluster {
     pub fn states(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {
-            let state = match node.glance() {
+            let state = match node.quick_status() {
                 Ok(status) => format!("{status:?}"),
                 Err(error) => error.to_string(),
             };
@@ -415,12 +415,14 @@ impl Cluster {
     pub fn verify(&mut self, ledger: &Ledger) -> Result<(), String> {
         let mut first: Option<(String, Records)> = None;
         for index in 0..self.nodes.len() {
-            if !self.nodes[index].runs() {
+            if !self.nodes[index].is_running() {
                 continue;
             }
             let node = &self.nodes[index];
-            let (revision, records) = try_eventually(SOON, || node.connect()?.dump())
-                .map_err(|error| format!("linearizable read through {} failed: {error}", node.name))?;
+            let (revision, records) = try_eventually(WAIT_TIMEOUT, || node.connect()?.dump())
+                .map_err(|error| {
+                    format!("linearizable read through {} failed: {error}", node.name)
+                })?;
             ledger
                 .check(revision, &records)
                 .map_err(|text| format!("{}: {text}", node.name))?;

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::ledger::Records;
 
-const CONNECT_BOUND: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason a command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum CallError {
     /// The command may have been applied, or may be applied later.
     Unknown(String),
     /// The node returned another error. Nothing was applied.
-    Refused(String),
+    Rejected(String),
 }
 
 impl fmt::Display for CallError {
@@ -48,7 +48,7 @@ pub struct Status {
     /// The current term.
     pub term: u64,
     /// Whether the node is the Raft leader.
-    pub leads: bool,
+    pub is_leader: bool,
     /// Whether the node is the leader and accepts transactions.
     pub active: bool,
     /// The leader's ID, if known.
@@ -78,11 +78,11 @@ pub struct Control {
 
 impl Control {
     /// Connects, and applies `timeout` to each read and write.
-    pub fn connect(address: SocketAddr, bound: Duration) -> std::io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, CONNECT_BOUND)?;
+    pub fn connect(address: SocketAddr, timeout: Duration) -> std::io::Result<Self> {
+        let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(bound))?;
-        stream.set_write_timeout(Some(bound))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         Ok(Self {
             reader: BufReader::new(stream),
         })
@@ -106,12 +106,12 @@ impl Control {
     /// Returns the response to the oldest outstanding command.
     pub fn receive(&mut self) -> Result<String, CallError> {
         let unknown = |error: std::io::Error| CallError::Unknown(error.to_string());
-        let mut answer = String::new();
-        let n = self.reader.read_line(&mut answer).map_err(unknown)?;
-        if n == 0 || !answer.ends_with('\n') {
+        let mut response = String::new();
+        let n = self.reader.read_line(&mut response).map_err(unknown)?;
+        if n == 0 || !response.ends_with('\n') {
             return Err(CallError::Unknown("connection closed".to_owned()));
         }
-        parse(answer.trim_end())
+        parse(response.trim_end())
     }
 
     /// Writes a key unconditionally.
@@ -126,22 +126,22 @@ impl Control {
 
     /// Reads a key. `command` is `get` (leader lease), `getri` (ReadIndex) or `getlocal` (local
     /// state, not linearizable).
-    pub fn read(&mut self, how: &str, key: &str) -> Result<Option<String>, CallError> {
-        self.call(&format!("{how} {key}"))
-            .map(|answer| value_of(&answer))
+    pub fn read(&mut self, command: &str, key: &str) -> Result<Option<String>, CallError> {
+        self.call(&format!("{command} {key}"))
+            .map(|response| parse_value(&response))
     }
 
     /// Reads all records through ReadIndex, and returns them with the state's revision.
     pub fn dump(&mut self) -> Result<(u64, Records), CallError> {
-        let broken = || CallError::Refused("malformed dump".to_owned());
+        let malformed = || CallError::Rejected("malformed dump".to_owned());
         let text = self.call("dump")?;
-        let value: Value = serde_json::from_str(&text).map_err(|_| broken())?;
-        let revision = value["revision"].as_u64().ok_or_else(broken)?;
+        let value: Value = serde_json::from_str(&text).map_err(|_| malformed())?;
+        let revision = value["revision"].as_u64().ok_or_else(malformed)?;
         let mut records = Records::new();
-        for row in value["records"].as_array().ok_or_else(broken)? {
-            let key = row[0].as_str().ok_or_else(broken)?.to_owned();
-            let value = row[1].as_str().ok_or_else(broken)?.to_owned();
-            records.insert(key, (value, row[2].as_u64().ok_or_else(broken)?));
+        for row in value["records"].as_array().ok_or_else(malformed)? {
+            let key = row[0].as_str().ok_or_else(malformed)?.to_owned();
+            let value = row[1].as_str().ok_or_else(malformed)?.to_owned();
+            records.insert(key, (value, row[2].as_u64().ok_or_else(malformed)?));
         }
         Ok((revision, records))
     }
@@ -150,7 +150,7 @@ impl Control {
     pub fn status(&mut self) -> Result<Status, CallError> {
         let text = self.call("status")?;
         let value: Value = serde_json::from_str(&text)
-            .map_err(|error| CallError::Refused(format!("{error}: {text}")))?;
+            .map_err(|error| CallError::Rejected(format!("{error}: {text}")))?;
         let ids = |name: &str| {
             let items = value[name].as_array().cloned().unwrap_or_default();
             items.iter().filter_map(Value::as_u64).collect()
@@ -159,7 +159,7 @@ impl Control {
         Ok(Status {
             id: number("id"),
             term: number("term"),
-            leads: value["role"] == "leader",
+            is_leader: value["role"] == "leader",
             active: value["active"].as_bool().unwrap_or_default(),
             leader: value["leader"].as_u64(),
             applied: number("applied"),
@@ -175,8 +175,8 @@ impl Control {
 }
 
 /// Extracts the value from the response to a read.
-pub fn value_of(answer: &str) -> Option<String> {
-    answer
+pub fn parse_value(response: &str) -> Option<String> {
+    response
         .split_once(' ')
         .map(|(_revision, value)| value.to_owned())
 }
@@ -186,8 +186,8 @@ fn number(text: String) -> Result<u64, CallError> {
         .map_err(|_| CallError::Unknown(format!("not a number: {text}")))
 }
 
-fn parse(answer: &str) -> Result<String, CallError> {
-    let (head, rest) = answer.split_once(' ').unwrap_or((answer, ""));
+fn parse(response: &str) -> Result<String, CallError> {
+    let (head, rest) = response.split_once(' ').unwrap_or((response, ""));
     if head == "ok" {
         return Ok(rest.to_owned());
     }
@@ -197,6 +197,6 @@ fn parse(answer: &str) -> Result<String, CallError> {
         "conflict" => CallError::Conflict(text.to_owned()),
         "not-applied" => CallError::NotApplied(text.to_owned()),
         "maybe-applied" => CallError::Unknown(text.to_owned()),
-        _ => CallError::Refused(rest.to_owned()),
+        _ => CallError::Rejected(rest.to_owned()),
     })
 }

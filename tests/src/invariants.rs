@@ -29,12 +29,12 @@ pub fn check(logs: &Path) -> Result<Summary, String> {
         let node = node.split('.').next().unwrap_or_default().to_owned();
         let bytes = fs::read(&path).map_err(|error| error.to_string())?;
         for line in String::from_utf8_lossy(&bytes).lines() {
-            if let Some((term, elected)) = vote_of(line, true) {
+            if let Some((term, elected)) = parse_vote(line, true) {
                 let first = *leaders.entry(term).or_insert(elected);
                 if first != elected {
                     return Err(format!("term {term} elected {first} and {elected}"));
                 }
-            } else if let Some((term, candidate)) = vote_of(line, false) {
+            } else if let Some((term, candidate)) = parse_vote(line, false) {
                 summary.votes += 1;
                 let first = votes
                     .entry((node.clone(), term))
@@ -47,7 +47,7 @@ pub fn check(logs: &Path) -> Result<Summary, String> {
                         path.display(),
                     ));
                 }
-            } else if let Some((term, id)) = leader_of(line) {
+            } else if let Some((term, id)) = parse_leader(line) {
                 summary.leaders += 1;
                 let first = *leaders.entry(term).or_insert(id);
                 if first != id {
@@ -70,7 +70,7 @@ pub struct Summary {
     pub leaders: usize,
 }
 
-fn vote_of(line: &str, committed: bool) -> Option<(u64, u64)> {
+fn parse_vote(line: &str, committed: bool) -> Option<(u64, u64)> {
     let rest = line.split_once("vote saved ")?.1;
     if rest.contains("committed=true") != committed {
         return None;
@@ -78,7 +78,7 @@ fn vote_of(line: &str, committed: bool) -> Option<(u64, u64)> {
     Some((field(rest, "term=")?, field(rest, "node_id=")?))
 }
 
-fn leader_of(line: &str) -> Option<(u64, u64)> {
+fn parse_leader(line: &str) -> Option<(u64, u64)> {
     let rest = line.split_once("leading ")?.1;
     Some((field(rest, "term=")?, field(rest, "id=")?))
 }
@@ -94,7 +94,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn judge(files: &[(&str, &str)]) -> Result<Summary, String> {
+    fn check_logs(files: &[(&str, &str)]) -> Result<Summary, String> {
         let dir = tempfile::tempdir().expect("a temporary directory");
         for (name, text) in files {
             fs::write(dir.path().join(name), text).expect("log");
@@ -103,39 +103,41 @@ mod tests {
     }
 
     #[test]
-    fn a_second_vote_after_a_restart_is_found() {
+    fn detects_a_second_vote_after_a_restart() {
         let one = "INFO x: vote saved term=3 node_id=1 committed=false\n";
         let two = "INFO x: vote saved term=3 node_id=2 committed=false\n";
         assert_eq!(
-            judge(&[("n1.0.err", one), ("n1.1.err", one), ("n2.0.err", two)]),
+            check_logs(&[("n1.0.err", one), ("n1.1.err", one), ("n2.0.err", two)]),
             Ok(Summary {
                 votes: 3,
                 leaders: 0
             })
         );
-        assert!(judge(&[("n1.0.err", one), ("n1.1.err", two)]).is_err());
+        assert!(check_logs(&[("n1.0.err", one), ("n1.1.err", two)]).is_err());
     }
 
     #[test]
-    fn a_node_follows_whom_others_elected() {
+    fn node_may_follow_a_leader_it_did_not_vote_for() {
         let own = "INFO x: vote saved term=3 node_id=1 committed=false\n";
         let other = "INFO x: vote saved term=3 node_id=2 committed=true\n";
         let third = "INFO x: vote saved term=3 node_id=3 committed=true\n";
-        assert!(judge(&[("n1.0.err", &format!("{own}{other}")), ("n2.0.err", other)]).is_ok());
-        assert!(judge(&[("n1.0.err", &format!("{own}{other}")), ("n2.0.err", third)]).is_err());
+        assert!(check_logs(&[("n1.0.err", &format!("{own}{other}")), ("n2.0.err", other)]).is_ok());
+        assert!(
+            check_logs(&[("n1.0.err", &format!("{own}{other}")), ("n2.0.err", third)]).is_err()
+        );
     }
 
     #[test]
-    fn two_leaders_of_a_term_are_found() {
+    fn detects_two_leaders_in_one_term() {
         assert!(
-            judge(&[
+            check_logs(&[
                 ("n1.0.err", "leading term=3 id=1"),
                 ("n2.0.err", "leading term=4 id=2")
             ])
             .is_ok()
         );
         assert!(
-            judge(&[
+            check_logs(&[
                 ("n1.0.err", "leading term=3 id=1"),
                 ("n2.0.err", "leading term=3 id=2")
             ])

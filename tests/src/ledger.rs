@@ -13,19 +13,20 @@ pub type Records = BTreeMap<String, (String, u64)>;
 pub struct Ledger {
     acked: BTreeMap<String, (String, u64)>,
     unknown: BTreeMap<String, String>,
-    refused: BTreeSet<String>,
+    rejected: BTreeSet<String>,
     revisions: BTreeMap<u64, String>,
-    broken: Vec<String>,
+    violations: Vec<String>,
 }
 
 impl Ledger {
     /// Records the outcome of a write.
-    pub fn note(&mut self, key: String, value: String, outcome: &Result<u64, CallError>) {
+    pub fn record(&mut self, key: String, value: String, outcome: &Result<u64, CallError>) {
         match outcome {
             Ok(revision) => {
                 if let Some(other) = self.revisions.insert(*revision, key.clone()) {
-                    self.broken
-                        .push(format!("revision {revision} was assigned to both {other} and {key}"));
+                    self.violations.push(format!(
+                        "revision {revision} was assigned to both {other} and {key}"
+                    ));
                 }
                 self.acked.insert(key, (value, *revision));
             }
@@ -33,7 +34,7 @@ impl Ledger {
                 self.unknown.insert(key, value);
             }
             Err(_) => {
-                self.refused.insert(key);
+                self.rejected.insert(key);
             }
         }
     }
@@ -42,14 +43,15 @@ impl Ledger {
     pub fn merge(&mut self, other: Self) {
         for (revision, key) in other.revisions {
             if let Some(first) = self.revisions.insert(revision, key.clone()) {
-                self.broken
-                    .push(format!("revision {revision} was assigned to both {first} and {key}"));
+                self.violations.push(format!(
+                    "revision {revision} was assigned to both {first} and {key}"
+                ));
             }
         }
         self.acked.extend(other.acked);
         self.unknown.extend(other.unknown);
-        self.refused.extend(other.refused);
-        self.broken.extend(other.broken);
+        self.rejected.extend(other.rejected);
+        self.violations.extend(other.violations);
     }
 
     /// Number of acknowledged writes.
@@ -73,18 +75,18 @@ impl Ledger {
 
     /// Checks a state against the ledger. The error lists lost, changed and unexpected records.
     pub fn check(&self, revision: u64, records: &Records) -> Result<(), String> {
-        let mut faults = self.broken.clone();
+        let mut violations = self.violations.clone();
         if revision < self.revision() {
-            faults.push(format!(
+            violations.push(format!(
                 "revision decreased: {revision} < {}",
                 self.revision()
             ));
         }
         for (key, (value, at)) in &self.acked {
             match records.get(key) {
-                None => faults.push(format!("acknowledged write lost: {key} (revision {at})")),
+                None => violations.push(format!("acknowledged write lost: {key} (revision {at})")),
                 Some((found, mod_revision)) if found != value || mod_revision != at => {
-                    faults.push(format!(
+                    violations.push(format!(
                         "acknowledged write changed: {key}: {at} {mod_revision}"
                     ));
                 }
@@ -92,22 +94,22 @@ impl Ledger {
             }
         }
         for (key, (value, _)) in records {
-            if self.refused.contains(key) {
-                faults.push(format!("rejected write was applied: {key}"));
+            if self.rejected.contains(key) {
+                violations.push(format!("rejected write was applied: {key}"));
             } else if self.unknown.get(key).is_some_and(|sent| sent != value) {
-                faults.push(format!("write was corrupted: {key}"));
+                violations.push(format!("write was corrupted: {key}"));
             } else if !self.acked.contains_key(key) && !self.unknown.contains_key(key) {
-                faults.push(format!("unexpected key: {key}"));
+                violations.push(format!("unexpected key: {key}"));
             }
         }
-        if faults.is_empty() {
+        if violations.is_empty() {
             return Ok(());
         }
-        let shown = faults.len().min(8);
+        let count = violations.len().min(8);
         Err(format!(
             "{} violations: {}",
-            faults.len(),
-            faults[..shown].join("; ")
+            violations.len(),
+            violations[..count].join("; ")
         ))
     }
 }
@@ -118,13 +120,13 @@ mod tests {
 
     fn ledger() -> Ledger {
         let mut ledger = Ledger::default();
-        ledger.note("a".into(), "1".into(), &Ok(5));
-        ledger.note(
+        ledger.record("a".into(), "1".into(), &Ok(5));
+        ledger.record(
             "b".into(),
             "2".into(),
             &Err(CallError::Unknown(String::new())),
         );
-        ledger.note(
+        ledger.record(
             "c".into(),
             "3".into(),
             &Err(CallError::NotApplied(String::new())),
@@ -139,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_write_may_be_there_or_not() {
+    fn write_with_unknown_outcome_may_be_present_or_absent() {
         assert_eq!(ledger().check(5, &state(&[("a", "1", 5)])), Ok(()));
         assert_eq!(
             ledger().check(6, &state(&[("a", "1", 5), ("b", "2", 6)])),
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_loss_is_found() {
+    fn detects_every_kind_of_violation() {
         for (revision, rows) in [
             (5, vec![]),
             (4, vec![("a", "1", 5)]),
@@ -163,10 +165,10 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_is_given_once() {
+    fn detects_a_reused_revision() {
         let mut first = ledger();
         let mut second = Ledger::default();
-        second.note("z".into(), "1".into(), &Ok(5));
+        second.record("z".into(), "1".into(), &Ok(5));
         first.merge(second);
         assert!(
             first

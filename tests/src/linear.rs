@@ -213,7 +213,7 @@ mod tests {
         }
     }
 
-    fn lost(action: Action, called: u64) -> Operation {
+    fn unknown_op(action: Action, called: u64) -> Operation {
         Operation {
             action,
             called,
@@ -232,13 +232,16 @@ mod tests {
             op(Read(Some(1)), 1, 2),
             op(Read(None), 3, 4),
         ];
-        assert!(!linearizable(&overlapping), "an observed write must stay visible");
+        assert!(
+            !linearizable(&overlapping),
+            "an observed write must stay visible"
+        );
     }
 
     #[test]
     fn an_unknown_write_may_take_effect_late_or_never() {
         use Action::{Read, Write};
-        let base = [op(Write(1), 0, 1), lost(Write(2), 2)];
+        let base = [op(Write(1), 0, 1), unknown_op(Write(2), 2)];
         let with = |more: &[Operation]| linearizable(&[&base[..], more].concat());
         assert!(with(&[op(Read(Some(1)), 9, 10)]));
         assert!(with(&[op(Read(Some(2)), 9, 10)]));
@@ -250,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_needs_its_value() {
+    fn swap_requires_the_expected_value() {
         use Action::{Swap, Write};
         assert!(linearizable(&[
             op(Swap(None, 1), 0, 1),

@@ -11,7 +11,7 @@ use crate::control::{CallError, Control};
 use crate::ledger::Ledger;
 use crate::random::Random;
 
-const CALL_BOUND: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A running load.
@@ -63,9 +63,9 @@ impl Load {
     }
 
     /// Waits until `more` further writes were acknowledged.
-    pub fn wait_acked(&self, more: u64, bound: Duration) {
+    pub fn wait_acked(&self, more: u64, timeout: Duration) {
         let goal = self.acked() + more;
-        crate::wait::eventually("acknowledged writes", bound, || {
+        crate::wait::eventually("acknowledged writes", timeout, || {
             let now = self.acked();
             if now >= goal {
                 Ok(())
@@ -76,7 +76,7 @@ impl Load {
     }
 
     /// Time since a write was last acknowledged.
-    pub fn silence(&self) -> Duration {
+    pub fn time_since_last_ack(&self) -> Duration {
         self.last_ack.lock().expect("time").elapsed()
     }
 
@@ -131,9 +131,9 @@ impl Writer {
                     acked.fetch_add(1, Ordering::Relaxed);
                     *last_ack.lock().expect("time") = Instant::now();
                 }
-                Err(error) => self.react(error),
+                Err(error) => self.handle_error(error),
             }
-            ledger.note(key, value, &outcome);
+            ledger.record(key, value, &outcome);
         }
         ledger
     }
@@ -141,31 +141,31 @@ impl Writer {
     /// Returns `None` if the write was not sent.
     fn put(&mut self, key: &str, value: &str) -> Option<Result<u64, CallError>> {
         if self.connection.is_none() {
-            self.connection = Control::connect(self.controls[self.target], CALL_BOUND).ok();
+            self.connection = Control::connect(self.controls[self.target], CALL_TIMEOUT).ok();
         }
         match &mut self.connection {
             Some(connection) => Some(connection.put(key, value)),
             None => {
-                self.next();
+                self.switch_node();
                 None
             }
         }
     }
 
-    fn react(&mut self, error: &CallError) {
+    fn handle_error(&mut self, error: &CallError) {
         match error {
             CallError::Conflict(_) => {}
-            CallError::Refused(text) if text.starts_with("overloaded") => {
+            CallError::Rejected(text) if text.starts_with("overloaded") => {
                 thread::sleep(RETRY_PAUSE)
             }
             _ => {
-                self.next();
+                self.switch_node();
                 thread::sleep(RETRY_PAUSE);
             }
         }
     }
 
-    fn next(&mut self) {
+    fn switch_node(&mut self) {
         self.connection = None;
         self.target = (self.target + 1) % self.controls.len();
     }

@@ -26,7 +26,10 @@ pub fn preload(command: &mut Command, root: &Path, mirror: &Path, disk: &Disk) {
     fs::create_dir_all(mirror).expect("mirror");
     command
         .env("LD_PRELOAD", library("lostwrite"))
-        .env("LOSTWRITE_ROOT", root.canonicalize().expect("data directory"))
+        .env(
+            "LOSTWRITE_ROOT",
+            root.canonicalize().expect("data directory"),
+        )
         .env("LOSTWRITE_MIRROR", mirror.canonicalize().expect("mirror"));
     if disk.sync_us > 0 {
         command.env("LOSTWRITE_SYNC_US", disk.sync_us.to_string());
@@ -38,7 +41,7 @@ pub fn preload(command: &mut Command, root: &Path, mirror: &Path, disk: &Disk) {
 
 /// The data lost in a simulated power failure.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Lost {
+pub struct LostData {
     /// Number of written bytes that were lost.
     pub bytes: u64,
     /// Number of files that were lost entirely.
@@ -48,14 +51,14 @@ pub struct Lost {
 /// Replaces a killed node's data directory with its mirror, then resets the mirror to a copy of the
 /// result. With `torn`, each file keeps a random prefix of its unsynced tail, which simulates torn
 /// writes.
-pub fn cut_power(root: &Path, mirror: &Path, torn: Option<&mut Random>) -> io::Result<Lost> {
+pub fn cut_power(root: &Path, mirror: &Path, torn: Option<&mut Random>) -> io::Result<LostData> {
     let store = mirror.join(".lostwrite");
     if store.exists() {
         fs::remove_dir_all(&store)?;
     }
     let survived = root.with_extension("survived");
     copy_dir(mirror, &survived)?;
-    let mut lost = Lost::default();
+    let mut lost = LostData::default();
     compare(root, &survived, &mut lost, torn)?;
     fs::remove_dir_all(root)?;
     fs::rename(&survived, root)?;
@@ -67,32 +70,32 @@ pub fn cut_power(root: &Path, mirror: &Path, torn: Option<&mut Random>) -> io::R
 fn compare(
     root: &Path,
     survived: &Path,
-    lost: &mut Lost,
+    lost: &mut LostData,
     mut torn: Option<&mut Random>,
 ) -> io::Result<()> {
     for entry in fs::read_dir(root)? {
         let entry = entry?;
-        let there = survived.join(entry.file_name());
+        let counterpart = survived.join(entry.file_name());
         if entry.file_type()?.is_dir() {
-            if there.is_dir() {
-                compare(&entry.path(), &there, lost, torn.as_deref_mut())?;
+            if counterpart.is_dir() {
+                compare(&entry.path(), &counterpart, lost, torn.as_deref_mut())?;
             } else {
                 lost.files += 1;
             }
             continue;
         }
         let size = entry.metadata()?.len();
-        let Ok(kept) = fs::metadata(&there) else {
+        let Ok(synced) = fs::metadata(&counterpart) else {
             lost.files += 1;
             lost.bytes += size;
             continue;
         };
-        lost.bytes += size.saturating_sub(kept.len());
-        if size > kept.len()
+        lost.bytes += size.saturating_sub(synced.len());
+        if size > synced.len()
             && let Some(random) = torn.as_deref_mut()
         {
-            let keep = random.below(size - kept.len());
-            append_part(&entry.path(), &there, kept.len(), keep)?;
+            let keep = random.below(size - synced.len());
+            append_part(&entry.path(), &counterpart, synced.len(), keep)?;
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use crate::process::Process;
 use crate::server_cluster::Outcome;
 use crate::{installed, ports, try_eventually};
 
-const BOUND: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prepended to every script.
 const PRELUDE: &str = "
@@ -68,7 +68,7 @@ pub struct Moto {
     python: PathBuf,
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+fn error_string(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
@@ -83,7 +83,7 @@ impl Moto {
             "-p",
             &address.port().to_string(),
         ]);
-        let process = Process::spawn(command, logs, "moto").map_err(text)?;
+        let process = Process::spawn(command, logs, "moto").map_err(error_string)?;
         let mut moto = Self {
             address,
             process,
@@ -93,19 +93,19 @@ impl Moto {
             kms_key: String::new(),
             python: installed("moto", &["python"])?,
         };
-        try_eventually(BOUND, || {
+        try_eventually(START_TIMEOUT, || {
             std::net::TcpStream::connect(address)
                 .map(drop)
-                .map_err(text)
+                .map_err(error_string)
         })?;
-        let anybody = AwsKey {
+        let dummy_key = AwsKey {
             id: "a".to_owned(),
             secret: "a".to_owned(),
             token: String::new(),
         };
-        let made = moto.run(&anybody, ACCOUNT)?;
-        let made: Value = serde_json::from_str(&made).map_err(text)?;
-        let field = |name: &str| made[name].as_str().unwrap_or_default().to_owned();
+        let account = moto.run(&dummy_key, ACCOUNT)?;
+        let account: Value = serde_json::from_str(&account).map_err(error_string)?;
+        let field = |name: &str| account[name].as_str().unwrap_or_default().to_owned();
         moto.admin = AwsKey {
             id: field("id"),
             secret: field("secret"),
@@ -113,7 +113,7 @@ impl Moto {
         };
         (moto.role, moto.policy, moto.kms_key) = (field("role"), field("policy"), field("kms"));
         moto.run(
-            &anybody,
+            &dummy_key,
             "import urllib.request as r
 r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content-type': 'text/plain'}))",
         )?;
@@ -136,10 +136,10 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
         if !key.token.is_empty() {
             command.env("AWS_SESSION_TOKEN", &key.token);
         }
-        let said = command.output().map_err(text)?;
-        match said.status.success() {
-            true => Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned()),
-            false => Err(String::from_utf8_lossy(&said.stderr).into_owned()),
+        let output = command.output().map_err(error_string)?;
+        match output.status.success() {
+            true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
         }
     }
 
@@ -150,9 +150,13 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
 print(key['AccessKeyId'], key['SecretAccessKey'], key['SessionToken'])",
             self.role
         );
-        let said = self.run(&self.admin, &script)?;
-        let mut words = said.split(' ').map(str::to_owned);
-        let mut word = || words.next().ok_or("incomplete credentials in the script's output");
+        let output = self.run(&self.admin, &script)?;
+        let mut words = output.split(' ').map(str::to_owned);
+        let mut word = || {
+            words
+                .next()
+                .ok_or("incomplete credentials in the script's output")
+        };
         Ok(AwsKey {
             id: word()?,
             secret: word()?,
@@ -161,7 +165,7 @@ print(key['AccessKeyId'], key['SecretAccessKey'], key['SessionToken'])",
     }
 
     /// Returns whether `key` is currently valid. Fails unless a valid key has read-only access.
-    pub fn lets_read(&self, key: &AwsKey) -> Outcome<bool> {
+    pub fn grants_read_access(&self, key: &AwsKey) -> Outcome<bool> {
         let script = "
 from botocore.exceptions import ClientError
 s3 = client('s3')
@@ -176,8 +180,8 @@ try:
 except ClientError:
     pass
 ";
-        let said = self.run(key, script)?;
-        match said.as_str() {
+        let output = self.run(key, script)?;
+        match output.as_str() {
             "orders" => Ok(true),
             "InvalidAccessKeyId" => Ok(false),
             other => Err(other.to_owned()),

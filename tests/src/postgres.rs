@@ -20,7 +20,7 @@ use crate::{ports, try_eventually};
 const ADMIN: (&str, &str) = ("postgres", "super");
 /// Debian's ID for both `nobody` and `nogroup`.
 const NOBODY: u32 = 65_534;
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A PostgreSQL server, which is stopped on drop.
 pub struct Postgres {
@@ -29,12 +29,12 @@ pub struct Postgres {
     programs: PathBuf,
     logs: PathBuf,
     /// The value of the `log_statement` setting.
-    logged: &'static str,
+    log_statement: &'static str,
     process: Option<Process>,
-    folder: TempDir,
+    temp_dir: TempDir,
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+fn error_string(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
@@ -68,7 +68,7 @@ impl Postgres {
 
     /// Starts a streaming standby of this server.
     pub fn start_standby(&self, logs: &Path) -> Outcome<Self> {
-        let mut standby = Self::new(logs, self.logged)?;
+        let mut standby = Self::new(logs, self.log_statement)?;
         let mut backup = standby.command("pg_basebackup");
         backup.env("PGPASSWORD", ADMIN.1);
         backup.args(["--no-sync", "-R", "-c", "fast", "-U", ADMIN.0]);
@@ -80,29 +80,29 @@ impl Postgres {
     }
 
     /// Reserves an address and a directory.
-    fn new(logs: &Path, logged: &'static str) -> Outcome<Self> {
+    fn new(logs: &Path, log_statement: &'static str) -> Outcome<Self> {
         let programs = programs().ok_or("PostgreSQL isn't installed: run .ci/setup --tests")?;
-        let folder = tempfile::Builder::new()
+        let temp_dir = tempfile::Builder::new()
             .prefix("tenure-postgres-")
             .tempdir();
-        let folder = folder.map_err(text)?;
+        let temp_dir = temp_dir.map_err(error_string)?;
         if geteuid().is_root() {
-            chown(folder.path(), Some(NOBODY), Some(NOBODY)).map_err(text)?;
+            chown(temp_dir.path(), Some(NOBODY), Some(NOBODY)).map_err(error_string)?;
         }
         Ok(Self {
             address: ports::free_address(),
             programs,
             logs: logs.to_owned(),
-            logged,
+            log_statement,
             process: None,
-            folder,
+            temp_dir,
         })
     }
 
-    fn start_logging(logs: &Path, logged: &'static str) -> Outcome<Self> {
-        let mut server = Self::new(logs, logged)?;
-        let password = server.folder.path().join("password");
-        std::fs::write(&password, ADMIN.1).map_err(text)?;
+    fn start_logging(logs: &Path, log_statement: &'static str) -> Outcome<Self> {
+        let mut server = Self::new(logs, log_statement)?;
+        let password = server.temp_dir.path().join("password");
+        std::fs::write(&password, ADMIN.1).map_err(error_string)?;
         let mut init = server.command("initdb");
         init.args([
             "-N",
@@ -120,12 +120,12 @@ impl Postgres {
     }
 
     fn data(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.temp_dir.path().join("data")
     }
 
     fn command(&self, program: &str) -> Command {
         let mut command = crate::command(self.programs.join(program));
-        command.current_dir(self.folder.path());
+        command.current_dir(self.temp_dir.path());
         if geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
         }
@@ -136,7 +136,7 @@ impl Postgres {
     pub fn stop(&mut self) -> Outcome<()> {
         if let Some(mut process) = self.process.take() {
             process.interrupt();
-            process.wait_exit(BOUND)?;
+            process.wait_exit(TIMEOUT)?;
         }
         Ok(())
     }
@@ -151,13 +151,13 @@ impl Postgres {
             "unix_socket_directories=".to_owned(),
             "fsync=off".to_owned(),
             "max_connections=50".to_owned(),
-            format!("log_statement={}", self.logged),
+            format!("log_statement={}", self.log_statement),
         ] {
             command.arg("-c").arg(setting);
         }
-        let process = Process::spawn(command, &self.logs, "postgres").map_err(text)?;
+        let process = Process::spawn(command, &self.logs, "postgres").map_err(error_string)?;
         self.process = Some(process);
-        try_eventually(BOUND, || self.sql("SELECT 1").map(drop))
+        try_eventually(TIMEOUT, || self.sql("SELECT 1").map(drop))
     }
 
     /// Returns whether this is PostgreSQL 16 or later, where managing a role takes ADMIN OPTION on it.
@@ -168,8 +168,8 @@ impl Postgres {
     /// Restarts the server with a new first line in `pg_hba.conf`.
     pub fn prepend_hba_rule(&mut self, rule: &str) -> Outcome<()> {
         let path = self.data().join("pg_hba.conf");
-        let rules = std::fs::read_to_string(&path).map_err(text)?;
-        std::fs::write(path, format!("{rule}\n{rules}")).map_err(text)?;
+        let rules = std::fs::read_to_string(&path).map_err(error_string)?;
+        std::fs::write(path, format!("{rule}\n{rules}")).map_err(error_string)?;
         self.stop()?;
         self.resume()
     }
@@ -178,10 +178,10 @@ impl Postgres {
     pub fn enable_tls(&mut self, certificate: &str, key: &str) -> Outcome<()> {
         for (name, pem) in [("server.crt", certificate), ("server.key", key)] {
             let path = self.data().join(name);
-            std::fs::write(&path, pem).map_err(text)?;
-            std::fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(text)?;
+            std::fs::write(&path, pem).map_err(error_string)?;
+            std::fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(error_string)?;
             if geteuid().is_root() {
-                chown(&path, Some(NOBODY), Some(NOBODY)).map_err(text)?;
+                chown(&path, Some(NOBODY), Some(NOBODY)).map_err(error_string)?;
             }
         }
         self.sql("ALTER SYSTEM SET ssl = on")?;
@@ -191,8 +191,8 @@ impl Postgres {
 
     /// Runs a statement as the superuser and returns its output, one row per line.
     pub fn sql(&self, statement: &str) -> Outcome<String> {
-        let said = checked(self.as_user(ADMIN.0, ADMIN.1, statement).output())?;
-        Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned())
+        let output = checked(self.as_user(ADMIN.0, ADMIN.1, statement).output())?;
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
     /// Returns a `psql` command that runs a statement as `user`.
@@ -209,9 +209,9 @@ impl Postgres {
     }
 
     /// Returns whether `user` can log in.
-    pub fn admits(&self, user: &str, password: &str) -> bool {
-        let asked = self.as_user(user, password, "SELECT 1").output();
-        asked.is_ok_and(|output| output.status.success())
+    pub fn can_log_in(&self, user: &str, password: &str) -> bool {
+        let result = self.as_user(user, password, "SELECT 1").output();
+        result.is_ok_and(|output| output.status.success())
     }
 
     /// Returns the existing users that Tenure created.
@@ -227,7 +227,7 @@ impl Postgres {
             true => Signal::STOP,
             false => Signal::CONT,
         };
-        kill_process(pid.ok_or("invalid PID")?, signal).map_err(text)
+        kill_process(pid.ok_or("invalid PID")?, signal).map_err(error_string)
     }
 
     /// Returns the server's log.
@@ -245,7 +245,7 @@ impl Drop for Postgres {
 }
 
 fn checked(output: std::io::Result<Output>) -> Outcome<Output> {
-    let output = output.map_err(text)?;
+    let output = output.map_err(error_string)?;
     match output.status.success() {
         true => Ok(output),
         false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),

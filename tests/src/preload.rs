@@ -24,12 +24,12 @@ fn build(name: &str) -> PathBuf {
     let hash = text.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    let beside = std::env::current_exe().expect("own path");
-    let place = beside.with_file_name(format!("lib{name}-{hash:016x}.so"));
-    if place.exists() {
-        return place;
+    let executable = std::env::current_exe().expect("own path");
+    let library_path = executable.with_file_name(format!("lib{name}-{hash:016x}.so"));
+    if library_path.exists() {
+        return library_path;
     }
-    let fresh = place.with_extension(format!("{}.new", std::process::id()));
+    let temp_path = library_path.with_extension(format!("{}.new", std::process::id()));
     // The compiler needs the user's environment.
     #[allow(clippy::disallowed_methods)]
     let output = Command::new("cc")
@@ -42,7 +42,7 @@ fn build(name: &str) -> PathBuf {
             "-pthread",
             "-o",
         ])
-        .arg(&fresh)
+        .arg(&temp_path)
         .arg(&source)
         .arg("-ldl")
         .output()
@@ -52,6 +52,6 @@ fn build(name: &str) -> PathBuf {
         "cc: {}",
         String::from_utf8_lossy(&output.stderr)
     );
-    fs::rename(&fresh, &place).expect("move the library into place");
-    place
+    fs::rename(&temp_path, &library_path).expect("move the library into place");
+    library_path
 }

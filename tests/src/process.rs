@@ -15,7 +15,7 @@ use crate::wait::try_eventually;
 pub struct Process {
     name: String,
     child: Child,
-    ended: Option<ExitStatus>,
+    exit_status: Option<ExitStatus>,
     stdout: PathBuf,
     stderr: PathBuf,
 }
@@ -34,7 +34,7 @@ impl Process {
         Ok(Self {
             name: name.to_owned(),
             child,
-            ended: None,
+            exit_status: None,
             stdout,
             stderr,
         })
@@ -77,8 +77,8 @@ impl Process {
     /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         self.send_kill();
-        if self.ended.is_none() {
-            self.ended = self.child.wait().ok();
+        if self.exit_status.is_none() {
+            self.exit_status = self.child.wait().ok();
         }
     }
 
@@ -124,15 +124,15 @@ impl Process {
 
     /// Returns the exit status if the process has exited.
     pub fn exited(&mut self) -> Option<ExitStatus> {
-        if self.ended.is_none() {
-            self.ended = self.child.try_wait().ok().flatten();
+        if self.exit_status.is_none() {
+            self.exit_status = self.child.try_wait().ok().flatten();
         }
-        self.ended
+        self.exit_status
     }
 
     /// Waits for the process to exit.
-    pub fn wait_exit(&mut self, bound: Duration) -> Result<ExitStatus, String> {
-        try_eventually(bound, || {
+    pub fn wait_exit(&mut self, timeout: Duration) -> Result<ExitStatus, String> {
+        try_eventually(timeout, || {
             self.exited()
                 .ok_or_else(|| format!("{} is still running", self.name))
         })

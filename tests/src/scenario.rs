@@ -28,15 +28,15 @@ pub struct Scenario {
     /// The seed of the run.
     pub seed: u64,
     dir: PathBuf,
-    began: Instant,
+    started: Instant,
     failure: Option<String>,
-    _turn: MutexGuard<'static, ()>,
+    _guard: MutexGuard<'static, ()>,
 }
 
 impl Scenario {
     /// Starts a scenario. `name` prefixes its output and is part of its directory name.
     pub fn new(name: &str) -> Self {
-        let turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let seed = std::env::var("TENURE_FAULT_SEED")
             .ok()
             .and_then(|text| text.parse().ok());
@@ -67,9 +67,9 @@ impl Scenario {
             binary,
             seed,
             dir,
-            began: Instant::now(),
+            started: Instant::now(),
             failure: None,
-            _turn: turn,
+            _guard: guard,
         }
     }
 
@@ -95,11 +95,11 @@ impl Scenario {
     }
 
     /// Prints a progress message with the elapsed time.
-    pub fn say(&self, text: impl AsRef<str>) {
+    pub fn log(&self, text: impl AsRef<str>) {
         println!(
             "{}: {:6.2}s {}",
             self.name,
-            self.began.elapsed().as_secs_f64(),
+            self.started.elapsed().as_secs_f64(),
             text.as_ref()
         );
     }
@@ -108,7 +108,7 @@ impl Scenario {
 impl Drop for Scenario {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            self.say("passed");
+            self.log("passed");
             let _ = fs::remove_dir_all(&self.dir);
             return;
         }

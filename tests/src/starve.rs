@@ -13,21 +13,21 @@ use crate::random::Random;
 
 /// Repeatedly pauses a set of processes, each on an independent schedule.
 pub struct Stutter {
-    over: Arc<AtomicBool>,
-    beats: Vec<JoinHandle<()>>,
+    done: Arc<AtomicBool>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Stutter {
     /// Pauses each process for `stopped` in every period of roughly `every`. The processes must
     /// outlive the returned value, which resumes them on drop.
     pub fn start(pids: &[u32], stopped: Duration, every: Duration, seed: u64) -> Self {
-        let over = Arc::new(AtomicBool::new(false));
-        let beat = |(number, pid): (usize, &u32)| {
-            let (over, pid) = (Arc::clone(&over), Pid::from_raw(*pid as i32));
+        let done = Arc::new(AtomicBool::new(false));
+        let spawn_thread = |(number, pid): (usize, &u32)| {
+            let (done, pid) = (Arc::clone(&done), Pid::from_raw(*pid as i32));
             let mut random = Random::new(seed.wrapping_add(number as u64));
             std::thread::spawn(move || {
                 let Some(pid) = pid else { return };
-                while !over.load(Ordering::Relaxed) {
+                while !done.load(Ordering::Relaxed) {
                     let _ = kill_process(pid, Signal::STOP);
                     sleep(stopped);
                     let _ = kill_process(pid, Signal::CONT);
@@ -37,16 +37,16 @@ impl Stutter {
                 }
             })
         };
-        let beats = pids.iter().enumerate().map(beat).collect();
-        Self { over, beats }
+        let threads = pids.iter().enumerate().map(spawn_thread).collect();
+        Self { done, threads }
     }
 }
 
 impl Drop for Stutter {
     fn drop(&mut self) {
-        self.over.store(true, Ordering::Relaxed);
-        for beat in self.beats.drain(..) {
-            let _ = beat.join();
+        self.done.store(true, Ordering::Relaxed);
+        for thread in self.threads.drain(..) {
+            let _ = thread.join();
         }
     }
 }
@@ -67,8 +67,8 @@ const PREFIX: &str = "tenure-test-";
 impl CpuQuotas {
     /// Returns `None` if this machine does not allow setting quotas.
     pub fn find() -> Option<Self> {
-        let places = [("/sys/fs/cgroup", true), ("/sys/fs/cgroup/cpu", false)];
-        places.into_iter().find_map(|(parent, is_unified)| {
+        let candidates = [("/sys/fs/cgroup", true), ("/sys/fs/cgroup/cpu", false)];
+        candidates.into_iter().find_map(|(parent, is_unified)| {
             let quotas = Self {
                 parent: parent.into(),
                 is_unified,

@@ -8,14 +8,14 @@ const POLL: Duration = Duration::from_millis(15);
 
 /// Polls until `probe` succeeds. After `timeout`, returns its last error.
 pub fn try_eventually<T, E>(
-    bound: Duration,
+    timeout: Duration,
     mut probe: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
-    let end = Instant::now() + bound;
+    let deadline = Instant::now() + timeout;
     loop {
         match probe() {
             Ok(value) => return Ok(value),
-            Err(reason) if Instant::now() >= end => return Err(reason),
+            Err(reason) if Instant::now() >= deadline => return Err(reason),
             Err(_) => thread::sleep(POLL),
         }
     }
@@ -23,12 +23,12 @@ pub fn try_eventually<T, E>(
 
 /// Polls until `probe` succeeds. After `timeout`, panics with its last error.
 pub fn eventually<T, E: Display>(
-    what: &str,
-    bound: Duration,
+    description: &str,
+    timeout: Duration,
     probe: impl FnMut() -> Result<T, E>,
 ) -> T {
-    match try_eventually(bound, probe) {
+    match try_eventually(timeout, probe) {
         Ok(value) => value,
-        Err(reason) => panic!("timed out after {bound:?} waiting for: {what}: {reason}"),
+        Err(reason) => panic!("timed out after {timeout:?} waiting for: {description}: {reason}"),
     }
 }

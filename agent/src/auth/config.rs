@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tenure_edge::config::defaults::{DAY, HOUR, SECOND};
-use tenure_edge::config::keys::Foreign::RefusedUnless;
-use tenure_edge::config::keys::{Table, Takes, duration, key, needed, no, none};
+use tenure_edge::config::keys::UnsupportedKey::RejectedUnless;
+use tenure_edge::config::keys::{KeyTable, ValueType, duration, key, needed, no, none};
 use tenure_edge::config::{ConfigError, Section, as_string};
 
 use super::methods::Method;
@@ -15,34 +15,34 @@ const MIN_BACKOFF: Duration = SECOND;
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 /// Keys of the `auto_auth` stanza.
-pub const AUTO_AUTH: Table = Table {
+pub const AUTO_AUTH: KeyTable = KeyTable {
     stanza: "auto_auth",
     about: "Configures how the agent logs in and where it writes the token.",
     keys: &[
         key(
             "method",
-            Takes::Stanza,
+            ValueType::Stanza,
             needed,
             "Auth method to log in with.",
         ),
         key(
             "sink",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Destination for the token. Repeat the stanza for each destination.",
         ),
         key(
             "enable_reauth_on_new_credentials",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Log in again as soon as the credentials change. Applies to the \"aws\" method.",
         ),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// Keys of the `auto_auth { method … }` stanza.
-pub const METHOD: Table = Table {
+pub const METHOD: KeyTable = KeyTable {
     stanza: "auto_auth: method",
     about: "Selects the auth method: `method \"approle\" { … }` or `method { type = \
          \"approle\" … }`. Failed logins are retried with backoff. A token is kept until it \
@@ -50,31 +50,31 @@ pub const METHOD: Table = Table {
     keys: &[
         key(
             "mount_path",
-            Takes::Text("path"),
+            ValueType::Text("path"),
             || "auth/ followed by the type".into(),
             "Path where the auth method is enabled.",
         ),
         key(
             "config",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Method-specific settings; see below.",
         ),
         key(
             "min_backoff",
-            Takes::Duration(Duration::from_millis(100), HOUR),
+            ValueType::Duration(Duration::from_millis(100), HOUR),
             || duration(MIN_BACKOFF),
             "Delay after the first failed login. It doubles with each further failure.",
         ),
         key(
             "max_backoff",
-            Takes::Duration(Duration::from_millis(100), DAY),
+            ValueType::Duration(Duration::from_millis(100), DAY),
             || duration(MAX_BACKOFF),
             "Maximum delay between login attempts.",
         ),
         key(
             "exit_on_err",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Exit with an error when a login fails.",
         ),
@@ -87,9 +87,9 @@ pub const METHOD: Table = Table {
              for requests.",
         ),
     ],
-    foreign: &[(
+    unsupported: &[(
         "namespace",
-        RefusedUnless(
+        RejectedUnless(
             "root",
             "namespaces are not supported; only the root namespace exists",
         ),
@@ -121,7 +121,7 @@ pub struct MethodConfig {
     /// `wrap_ttl`.
     pub wrap_ttl: Option<Duration>,
     /// `enable_reauth_on_new_credentials`.
-    pub follows_credentials: bool,
+    pub reauth_on_new_credentials: bool,
 }
 
 impl AutoAuth {
@@ -131,19 +131,19 @@ impl AutoAuth {
     /// A key is unknown or has an invalid value.
     pub fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with(&AUTO_AUTH);
-        let follows_credentials = section.flag("enable_reauth_on_new_credentials")?;
+        let reauth_on_new_credentials = section.flag("enable_reauth_on_new_credentials")?;
         let mut methods = section.stanzas("method", true)?.into_iter();
-        let Some((kind, of_method)) = methods.next() else {
+        let Some((kind, method_section)) = methods.next() else {
             return Err(section.error("method", "is required"));
         };
-        if let Some((_, again)) = methods.next() {
-            return Err(again.error("method", "only one method is allowed"));
+        if let Some((_, duplicate)) = methods.next() {
+            return Err(duplicate.error("method", "only one method is allowed"));
         }
-        let mut method = MethodConfig::read(&kind, of_method, warnings)?;
-        method.follows_credentials = follows_credentials;
+        let mut method = MethodConfig::read(&kind, method_section, warnings)?;
+        method.reauth_on_new_credentials = reauth_on_new_credentials;
         let mut sinks = Vec::new();
-        for (kind, of_sink) in section.stanzas("sink", true)? {
-            sinks.push(SinkConfig::read(&kind, of_sink, warnings)?);
+        for (kind, sink_section) in section.stanzas("sink", true)? {
+            sinks.push(SinkConfig::read(&kind, sink_section, warnings)?);
         }
         if method.wrap_ttl.is_some() {
             if sinks.len() != 1 {
@@ -191,7 +191,7 @@ impl MethodConfig {
             max_backoff,
             exit_on_err,
             wrap_ttl: wrap_ttl.map(|set| set.value),
-            follows_credentials: false,
+            reauth_on_new_credentials: false,
         })
     }
 }

@@ -12,57 +12,57 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::config::MethodConfig;
-use super::methods::Proof;
+use super::methods::LoginCredentials;
 use super::resume;
-use super::token_end::ended;
-use crate::limits::{LOGIN_ROOM_PART, OPENING_LOOK_MS};
-use crate::session::{Clients, Publisher, Session};
+use super::revocation::wait_until_revoked;
+use crate::limits::{RELOGIN_TTL_DIVISOR, UNWRAP_POLL_MS};
+use crate::session::{Clients, Session, SessionSender};
 use crate::sink::config::SinkConfig;
-use crate::sink::{Issued, wrap_info_text};
-use crate::wait::{Backoff, part, until};
+use crate::sink::{SinkToken, wrap_info_json};
+use crate::wait::{Backoff, jitter, until};
 
 /// The auto-auth task.
-pub(crate) struct Handler {
+pub(crate) struct AuthHandler {
     pub method: MethodConfig,
     /// Sinks that may hold a token from a previous run of the agent.
     pub sinks: Vec<SinkConfig>,
     pub clients: Clients,
-    pub sessions: Publisher,
+    pub sessions: SessionSender,
     /// Publishes tokens to the sinks.
-    pub issued: watch::Sender<Option<Arc<Issued>>>,
+    pub issued: watch::Sender<Option<Arc<SinkToken>>>,
 }
 
 /// The result of a login.
 enum Login {
-    Held(Token),
+    Unwrapped(Token),
     /// A wrapped login response: the wrapping token, its TTL, and the content for the sink.
-    Wrapped(Secret, Duration, Issued),
+    Wrapped(Secret, Duration, SinkToken),
 }
 
 /// A token and its expiry time.
 struct Token {
     session: Arc<Session>,
     /// The expiry time, if renewals cannot extend it.
-    ends: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
 /// The previous token, which is renewed during the next login.
-struct Old {
+struct PreviousToken {
     renewer: Renewer,
-    ends: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
 /// The reason that renewal of a token stopped.
-enum Held {
+enum RenewalExit {
     /// It is time to log in again.
-    Over(Old),
+    Relogin(PreviousToken),
     /// The token has expired or was revoked.
-    Gone(String),
+    Invalid(String),
     /// The client was replaced.
-    Elsewhere(Client),
+    ClientChanged(Client),
 }
 
-impl Handler {
+impl AuthHandler {
     /// Runs until the future is dropped.
     ///
     /// # Errors
@@ -71,36 +71,36 @@ impl Handler {
         tracing::info!("starting auth handler");
         let (min, max) = (self.method.min_backoff, self.method.max_backoff);
         let mut backoff = Backoff::new(min, max);
-        let mut old = None;
+        let mut previous = None;
         loop {
-            let withdraw = withdraw(self.sessions.clone(), old.take());
+            let withdraw = withdraw(self.sessions.clone(), previous.take());
             let login = tokio::select! {
                 login = self.log_in() => login?,
                 never = withdraw => match never {},
             };
-            let begun = Instant::now();
+            let started = Instant::now();
             match login {
                 // `token_file` may return the same token again. The sinks already have it; reread
                 // the file at most once per `min_backoff`.
-                Login::Held(token) if self.is_issued(&token.session) => {
+                Login::Unwrapped(token) if self.is_issued(&token.session) => {
                     self.sessions.send_replace(Some(Arc::clone(&token.session)));
-                    old = self.hold(token).await;
-                    sleep(min.saturating_sub(begun.elapsed())).await;
+                    previous = self.maintain(token).await;
+                    sleep(min.saturating_sub(started.elapsed())).await;
                 }
-                Login::Held(token) => {
+                Login::Unwrapped(token) => {
                     self.publish(&token.session);
-                    self.method.method.accepted().await;
-                    old = self.hold(token).await;
+                    self.method.method.after_login().await;
+                    previous = self.maintain(token).await;
                 }
                 Login::Wrapped(token, ttl, issued) => {
                     self.issued.send_replace(Some(Arc::new(issued)));
-                    self.method.method.accepted().await;
-                    self.await_opening(token, ttl).await;
+                    self.method.method.after_login().await;
+                    self.wait_for_unwrap(token, ttl).await;
                     continue;
                 }
             }
             // Back off if tokens become invalid right after login, as use-limited ones do.
-            if old.is_some() || begun.elapsed() > max {
+            if previous.is_some() || started.elapsed() > max {
                 backoff = Backoff::new(min, max);
             } else {
                 sleep(backoff.next()).await;
@@ -128,7 +128,7 @@ impl Handler {
                     "error authenticating; reusing the token from the previous run, which \
                      is still valid"
                 );
-                return Ok(Login::Held(token));
+                return Ok(Login::Unwrapped(token));
             }
             if self.method.exit_on_err {
                 tracing::error!(error = problem, "error authenticating");
@@ -142,13 +142,13 @@ impl Handler {
 
     async fn try_login(&mut self, client: &Client) -> Result<Login, String> {
         let text = |error: Error| error.to_string();
-        let (path, data) = match self.method.method.prove(client).await? {
-            Proof::Login { path, data } => (path, data),
-            Proof::Token(token) => {
-                let holder = client.with_token(token).map_err(text)?;
-                let found = holder.lookup_self().await.map_err(text)?;
+        let (path, data) = match self.method.method.credentials(client).await? {
+            LoginCredentials::Login { path, data } => (path, data),
+            LoginCredentials::Token(token) => {
+                let authenticated = client.with_token(token).map_err(text)?;
+                let found = authenticated.lookup_self().await.map_err(text)?;
                 tracing::info!("authentication successful, sending token to sinks");
-                return Ok(Login::Held(Token::found(holder, found)));
+                return Ok(Login::Unwrapped(Token::from_lookup(authenticated, found)));
             }
         };
         let path = format!("{}/{path}", self.method.mount);
@@ -156,9 +156,9 @@ impl Handler {
             let login = async |client: Client| client.login(&path, &data).await;
             let info = client.wrap(ttl, login).await.map_err(text)?;
             tracing::info!("authentication successful, sending wrapped token to sinks and pausing");
-            let issued = Issued {
-                text: wrap_info_text(&info, &info.wrapped_accessor),
-                holder: None,
+            let issued = SinkToken {
+                text: wrap_info_json(&info, &info.wrapped_accessor),
+                authenticated: None,
             };
             return Ok(Login::Wrapped(Secret::new(info.token), ttl, issued));
         }
@@ -179,7 +179,7 @@ impl Handler {
             token: Secret::new(auth.client_token),
             accessor: auth.accessor,
         };
-        Ok(Login::Held(Token::new(
+        Ok(Login::Unwrapped(Token::new(
             session,
             auth.renewable,
             auth.lease_duration,
@@ -187,8 +187,8 @@ impl Handler {
     }
 
     async fn resume(&self, client: &Client) -> Option<Token> {
-        let (holder, found) = resume::find(client, &self.method.mount, &self.sinks).await?;
-        Some(Token::found(holder, found))
+        let (authenticated, info) = resume::find(client, &self.method.mount, &self.sinks).await?;
+        Some(Token::from_lookup(authenticated, info))
     }
 
     /// Returns whether this is the token last published to the sinks. The session cannot be used
@@ -202,25 +202,25 @@ impl Handler {
 
     /// Publishes a token to the sinks and as the current session.
     fn publish(&self, session: &Arc<Session>) {
-        let issued = Issued {
+        let issued = SinkToken {
             text: session.token.clone(),
-            holder: Some((session.client.clone(), session.accessor.clone())),
+            authenticated: Some((session.client.clone(), session.accessor.clone())),
         };
         self.issued.send_replace(Some(Arc::new(issued)));
         self.sessions.send_replace(Some(Arc::clone(session)));
     }
 
     /// Renews a token until it is time to log in again. Returns it if it is still valid.
-    async fn hold(&mut self, token: Token) -> Option<Old> {
+    async fn maintain(&mut self, token: Token) -> Option<PreviousToken> {
         tracing::info!("starting renewal process");
         let Token {
             mut session,
-            mut ends,
+            mut expires_at,
         } = token;
         loop {
-            let client = match self.renew(&session, &mut ends).await {
-                Held::Over(old) => return Some(old),
-                Held::Gone(reason) => {
+            let client = match self.renew(&session, &mut expires_at).await {
+                RenewalExit::Relogin(previous) => return Some(previous),
+                RenewalExit::Invalid(reason) => {
                     tracing::warn!(
                         reason,
                         "the token has expired or was revoked, re-authenticating"
@@ -229,7 +229,7 @@ impl Handler {
                     self.sessions.send_replace(None);
                     return None;
                 }
-                Held::Elsewhere(client) => client,
+                RenewalExit::ClientChanged(client) => client,
             };
             // Move the token to the new client. This cannot fail, because the token was usable
             // before.
@@ -246,49 +246,49 @@ impl Handler {
 
     /// Renews a token until one of the [`RenewalExit`] conditions occurs. Sets `expires_at` once
     /// renewals can no longer extend it.
-    async fn renew(&mut self, session: &Session, ends: &mut Option<Instant>) -> Held {
+    async fn renew(&mut self, session: &Session, expires_at: &mut Option<Instant>) -> RenewalExit {
         let mut renewer = session.client.renewer();
-        if ends.is_none() {
+        if expires_at.is_none() {
             renewer = renewer.and_token(None);
         }
-        let mut leave = ends.map(before);
-        let ended = ended(&session.client, &session.accessor);
-        tokio::pin!(ended);
+        let mut relogin_at = expires_at.map(relogin_time);
+        let revoked = wait_until_revoked(&session.client, &session.accessor);
+        tokio::pin!(revoked);
         loop {
             tokio::select! {
                 (_, event) = renewer.next() => match event {
-                    RenewalEvent::Gone { reason } => return Held::Gone(reason),
+                    RenewalEvent::Gone { reason } => return RenewalExit::Invalid(reason),
                     RenewalEvent::ReachedMax { ends_at }
                     | RenewalEvent::NotRenewable { ends_at: Some(ends_at) } => {
                         tracing::info!("the token cannot be extended further; the agent will log in \
                              again before it expires");
-                        *ends = Some(ends_at);
-                        leave = Some(before(ends_at));
+                        *expires_at = Some(ends_at);
+                        relogin_at = Some(relogin_time(ends_at));
                     }
-                    event => tell(event),
+                    event => log_renewal_event(event),
                 },
-                () = &mut ended => return Held::Gone(INVALID_TOKEN.to_owned()),
-                () = until(leave) => break,
-                () = self.method.method.changed(), if self.method.follows_credentials => {
+                () = &mut revoked => return RenewalExit::Invalid(INVALID_TOKEN.to_owned()),
+                () = until(relogin_at) => break,
+                () = self.method.method.changed(), if self.method.reauth_on_new_credentials => {
                     tracing::info!("auth method found new credentials, re-authenticating");
                     break;
                 }
                 changed = self.clients.changed() => match changed {
-                    Ok(()) => return Held::Elsewhere(self.clients.borrow_and_update().clone()),
+                    Ok(()) => return RenewalExit::ClientChanged(self.clients.borrow_and_update().clone()),
                     // The agent is shutting down.
                     Err(_) => pending().await,
                 },
             }
         }
-        Held::Over(Old {
+        RenewalExit::Relogin(PreviousToken {
             renewer,
-            ends: *ends,
+            expires_at: *expires_at,
         })
     }
 
     /// Waits until the wrapping token has nearly expired, and returns if it is still unused. Once
     /// it has been unwrapped, returns only for new credentials.
-    async fn await_opening(&mut self, token: Secret, ttl: Duration) {
+    async fn wait_for_unwrap(&mut self, token: Secret, ttl: Duration) {
         let expires = Instant::now() + ttl;
         sleep(ttl * 9 / 10).await;
         while Instant::now() < expires {
@@ -297,7 +297,7 @@ impl Handler {
                 Ok(_) => break,
                 // The server no longer knows the token, so it was unwrapped.
                 Err(error) if error.kind() == ErrorKind::Server && !error.is_transient() => {
-                    match self.method.follows_credentials {
+                    match self.method.reauth_on_new_credentials {
                         true => self.method.method.changed().await,
                         false => pending().await,
                     }
@@ -305,7 +305,7 @@ impl Handler {
                     return;
                 }
                 // A failed request says nothing about the token.
-                Err(_) => sleep(Duration::from_millis(OPENING_LOOK_MS)).await,
+                Err(_) => sleep(Duration::from_millis(UNWRAP_POLL_MS)).await,
             }
         }
         tracing::info!("the wrapping token was not unwrapped within its TTL, re-authenticating");
@@ -313,28 +313,28 @@ impl Handler {
 }
 
 impl Token {
-    fn new(session: Session, renewable: bool, life: Option<proto::Duration>) -> Self {
-        let life = life.and_then(|life| Duration::try_from(life).ok());
-        let ends = life.and_then(|life| Instant::now().checked_add(life));
+    fn new(session: Session, renewable: bool, ttl: Option<proto::Duration>) -> Self {
+        let ttl = ttl.and_then(|ttl| Duration::try_from(ttl).ok());
+        let expires_at = ttl.and_then(|ttl| Instant::now().checked_add(ttl));
         Self {
             session: Arc::new(session),
-            ends: ends.filter(|_| !renewable),
+            expires_at: expires_at.filter(|_| !renewable),
         }
     }
 
     /// Creates a token from the lookup of an existing one.
-    fn found(client: Client, found: proto::TokenInfo) -> Self {
+    fn from_lookup(client: Client, info: proto::TokenInfo) -> Self {
         let session = Session {
             client,
-            token: Secret::new(found.id),
-            accessor: found.accessor,
+            token: Secret::new(info.id),
+            accessor: info.accessor,
         };
-        Self::new(session, found.renewable, found.ttl)
+        Self::new(session, info.renewable, info.ttl)
     }
 }
 
 /// Logs a renewal event that needs no action.
-fn tell(event: RenewalEvent) {
+fn log_renewal_event(event: RenewalEvent) {
     match event {
         RenewalEvent::Renewed { warnings, .. } => {
             tracing::info!("renewed auth token");
@@ -351,8 +351,12 @@ fn tell(event: RenewalEvent) {
 
 /// Renews the previous token during a login, and withdraws the session if that token becomes
 /// invalid first.
-async fn withdraw(sessions: Publisher, old: Option<Old>) -> Infallible {
-    let Some(Old { renewer, mut ends }) = old else {
+async fn withdraw(sessions: SessionSender, previous: Option<PreviousToken>) -> Infallible {
+    let Some(PreviousToken {
+        renewer,
+        mut expires_at,
+    }) = previous
+    else {
         return pending().await;
     };
     loop {
@@ -360,10 +364,10 @@ async fn withdraw(sessions: Publisher, old: Option<Old>) -> Infallible {
             (_, event) = renewer.next() => match event {
                 RenewalEvent::Gone { .. } => break,
                 RenewalEvent::ReachedMax { ends_at }
-                | RenewalEvent::NotRenewable { ends_at: Some(ends_at) } => ends = Some(ends_at),
+                | RenewalEvent::NotRenewable { ends_at: Some(ends_at) } => expires_at = Some(ends_at),
                 _ => {}
             },
-            () = until(ends) => break,
+            () = until(expires_at) => break,
         }
     }
     tracing::error!("the token has expired or was revoked, and no new token is available yet");
@@ -373,9 +377,9 @@ async fn withdraw(sessions: Publisher, old: Option<Old>) -> Infallible {
 
 /// Returns when to log in again. It leaves time for many retries, with jitter to spread out agents
 /// that started together.
-fn before(ends: Instant) -> Instant {
+fn relogin_time(expires_at: Instant) -> Instant {
     let now = Instant::now();
-    let left = ends.saturating_duration_since(now);
-    let room = left / LOGIN_ROOM_PART;
-    now + (left - room - part(room / 2))
+    let remaining = expires_at.saturating_duration_since(now);
+    let margin = remaining / RELOGIN_TTL_DIVISOR;
+    now + (remaining - margin - jitter(margin / 2))
 }

@@ -5,6 +5,6 @@ pub mod config;
 mod handler;
 pub mod methods;
 mod resume;
-mod token_end;
+mod revocation;
 
-pub(crate) use handler::Handler;
+pub(crate) use handler::AuthHandler;

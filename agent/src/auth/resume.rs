@@ -26,11 +26,11 @@ pub(super) async fn find(
         let Some(token) = read.await.ok().flatten() else {
             continue;
         };
-        let Ok(holder) = client.with_token(token) else {
+        let Ok(authenticated) = client.with_token(token) else {
             continue;
         };
-        match holder.lookup_self().await {
-            Ok(found) if found.path.starts_with(&logins) => return Some((holder, found)),
+        match authenticated.lookup_self().await {
+            Ok(info) if info.path.starts_with(&logins) => return Some((authenticated, info)),
             Ok(_) | Err(_) => {}
         }
     }
@@ -39,9 +39,9 @@ pub(super) async fn find(
 
 /// Reads a file only if it belongs to the agent's user and no other user can write to it.
 fn read(path: &Path) -> Option<Secret> {
-    let found = std::fs::symlink_metadata(path).ok()?;
-    let is_own = found.uid() == rustix::process::geteuid().as_raw();
-    if !found.is_file() || !is_own || found.mode() & WRITABLE_BY_OTHERS != 0 {
+    let metadata = std::fs::symlink_metadata(path).ok()?;
+    let is_own = metadata.uid() == rustix::process::geteuid().as_raw();
+    if !metadata.is_file() || !is_own || metadata.mode() & WRITABLE_BY_OTHERS != 0 {
         return None;
     }
     read_secret(path).ok().flatten()

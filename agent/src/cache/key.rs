@@ -18,12 +18,12 @@ impl fmt::Debug for Key {
 
 /// The HMAC of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Holder(Key);
+pub struct TokenHash(Key);
 
 /// Derives cache keys.
-pub struct Keys(hmac::Key);
+pub struct KeyHasher(hmac::Key);
 
-impl Keys {
+impl KeyHasher {
     /// Generates a new secret.
     ///
     /// # Errors
@@ -35,7 +35,7 @@ impl Keys {
     }
 
     /// Returns the key of a request that consists of `parts`.
-    pub fn of_request(&self, parts: &[&[u8]]) -> Key {
+    pub fn for_request(&self, parts: &[&[u8]]) -> Key {
         let mut context = hmac::Context::with_key(&self.0);
         context.update(b"request");
         for part in parts {
@@ -49,8 +49,8 @@ impl Keys {
     }
 
     /// Returns the hash of a token.
-    pub fn of_token(&self, token: &Secret) -> Holder {
-        Holder(self.of_request(&[b"token", token.expose().as_bytes()]))
+    pub fn for_token(&self, token: &Secret) -> TokenHash {
+        TokenHash(self.for_request(&[b"token", token.expose().as_bytes()]))
     }
 }
 
@@ -59,11 +59,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_dont_run_into_one_another() {
-        let keys = Keys::new().unwrap();
-        let key = keys.of_request(&[b"GET", b"/v1/a"]);
-        assert_eq!(key, keys.of_request(&[b"GET", b"/v1/a"]));
-        assert_ne!(key, keys.of_request(&[b"GET/", b"v1/a"]));
-        assert_ne!(key, Keys::new().unwrap().of_request(&[b"GET", b"/v1/a"]));
+    fn part_boundaries_affect_the_key() {
+        let keys = KeyHasher::new().unwrap();
+        let key = keys.for_request(&[b"GET", b"/v1/a"]);
+        assert_eq!(key, keys.for_request(&[b"GET", b"/v1/a"]));
+        assert_ne!(key, keys.for_request(&[b"GET/", b"v1/a"]));
+        assert_ne!(
+            key,
+            KeyHasher::new().unwrap().for_request(&[b"GET", b"/v1/a"])
+        );
     }
 }

@@ -7,20 +7,20 @@ use prometheus_client::metrics::gauge::Gauge;
 use tenure_edge::telemetry::Metrics;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Answered {
+struct RequestLabels {
     result: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Evicted {
+struct EvictionLabels {
     reason: &'static str,
 }
 
 /// The cache's counters and gauges.
 #[derive(Default)]
 pub struct CacheMetrics {
-    asked: Family<Answered, Counter>,
-    evicted: Family<Evicted, Counter>,
+    requests: Family<RequestLabels, Counter>,
+    evictions: Family<EvictionLabels, Counter>,
     entries: Gauge,
     bytes: Gauge,
 }
@@ -33,12 +33,12 @@ impl CacheMetrics {
             registry.register(
                 "agent_cache_requests",
                 "Cacheable requests, by cache result",
-                cache.asked.clone(),
+                cache.requests.clone(),
             );
             registry.register(
                 "agent_cache_evictions",
                 "Cache evictions, by reason",
-                cache.evicted.clone(),
+                cache.evictions.clone(),
             );
             let entries = cache.entries.clone();
             registry.register("agent_cache_entries", "Number of cached responses", entries);
@@ -52,18 +52,20 @@ impl CacheMetrics {
     }
 
     /// Counts a cache hit or miss.
-    pub fn asked(&self, is_hit: bool) {
+    pub fn record_lookup(&self, is_hit: bool) {
         let result = if is_hit { "hit" } else { "miss" };
-        self.asked.get_or_create(&Answered { result }).inc();
+        self.requests.get_or_create(&RequestLabels { result }).inc();
     }
 
     /// Counts an eviction.
-    pub fn evicted(&self, reason: &'static str) {
-        self.evicted.get_or_create(&Evicted { reason }).inc();
+    pub fn record_eviction(&self, reason: &'static str) {
+        self.evictions
+            .get_or_create(&EvictionLabels { reason })
+            .inc();
     }
 
     /// Sets the size gauges.
-    pub fn holds(&self, entries: usize, bytes: usize) {
+    pub fn set_size(&self, entries: usize, bytes: usize) {
         self.entries.set(i64::try_from(entries).unwrap_or(i64::MAX));
         self.bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }

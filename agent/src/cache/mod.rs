@@ -4,11 +4,11 @@
 //! The cache must never serve a token or lease that it knows is expired or revoked, and must serve
 //! a response only for an identical request with the same token.
 
-pub mod kept;
 mod key;
-mod lives;
 mod metrics;
-mod sharing;
+mod renewal;
+pub mod response;
+mod single_flight;
 mod store;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,20 +21,22 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use self::kept::{Found, Held, Kept, fresh_until};
-pub use self::key::{Holder, Key, Keys};
+pub use self::key::{Key, KeyHasher, TokenHash};
 use self::metrics::CacheMetrics;
-pub use self::sharing::{Lead, Outcome, Sharing, Turn, outcome_of};
-use self::store::{Entry, Gone, Life, Store};
+use self::response::{CachedResponse, LeaseInfo, Leased, fresh_until};
+pub use self::single_flight::{
+    FlightGuard, FlightOutcome, FlightRole, SingleFlight, wait_for_outcome,
+};
+use self::store::{CachedCredential, Entry, RemovedEntry, Store};
 use crate::lifetimes::Lifetimes;
-use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_SWEEP_MS, LEASE_ENDS_MAX};
+use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_SWEEP_MS, LEASE_EVENTS_MAX};
 
 /// The cache's log target, which matches Vault Agent's.
 pub const LOG: &str = "tenure_agent::cache::leasecache";
 
 /// What a proxied request revokes.
 #[derive(Debug)]
-pub enum Ends {
+pub enum Revocation {
     /// The request's own token.
     OwnToken,
     /// A token, with its children and leases.
@@ -51,7 +53,7 @@ pub enum Ends {
 
 /// The entries that a cache-clear request removes.
 #[derive(Debug)]
-pub enum Clear {
+pub enum ClearTarget {
     /// Responses to requests for this path.
     RequestPath(String),
     /// This lease.
@@ -65,7 +67,7 @@ pub enum Clear {
 }
 
 /// A request whose response can be cached.
-pub struct Asked<'a> {
+pub struct CacheableRequest<'a> {
     /// Its cache key.
     pub key: Key,
     /// Its path, in a form that is safe to log.
@@ -77,17 +79,17 @@ pub struct Asked<'a> {
     /// That token's accessor.
     pub accessor: Option<String>,
     /// When the request was sent.
-    pub asked_at: Instant,
+    pub requested_at: Instant,
 }
 
 /// The lease cache.
 pub struct Cache {
-    keys: Keys,
+    keys: KeyHasher,
     store: Mutex<Store>,
     /// Coalesces identical concurrent requests.
-    pub sharing: Sharing,
+    pub sharing: SingleFlight,
     metrics: CacheMetrics,
-    lease_ends: broadcast::Sender<Arc<str>>,
+    lease_terminations: broadcast::Sender<Arc<str>>,
     lifetimes: Lifetimes,
 }
 
@@ -98,19 +100,19 @@ impl Cache {
     /// The random source failed.
     pub fn new(metrics: &Metrics, lifetimes: Lifetimes) -> std::io::Result<Self> {
         Ok(Self {
-            keys: Keys::new()?,
+            keys: KeyHasher::new()?,
             store: Mutex::new(Store::new(CACHE_ENTRIES_MAX, CACHE_BYTES_MAX)),
-            sharing: Sharing::default(),
+            sharing: SingleFlight::default(),
             metrics: CacheMetrics::new(metrics),
             lifetimes,
-            lease_ends: broadcast::Sender::new(LEASE_ENDS_MAX),
+            lease_terminations: broadcast::Sender::new(LEASE_EVENTS_MAX),
         })
     }
 
     /// Subscribes to the lease IDs and token accessors of entries that expire, are revoked or are
     /// cleared.
-    pub fn lease_ends(&self) -> broadcast::Receiver<Arc<str>> {
-        self.lease_ends.subscribe()
+    pub fn lease_terminations(&self) -> broadcast::Receiver<Arc<str>> {
+        self.lease_terminations.subscribe()
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -118,39 +120,45 @@ impl Cache {
     }
 
     /// Returns the cache key of a request that consists of `parts`.
-    pub fn key_of(&self, parts: &[&[u8]]) -> Key {
-        self.keys.of_request(parts)
+    pub fn request_key(&self, parts: &[&[u8]]) -> Key {
+        self.keys.for_request(parts)
     }
 
     /// Returns whether a token was issued through this agent and is not known to be invalid.
-    pub fn knows(&self, token: &Secret) -> bool {
-        let holder = self.keys.of_token(token);
-        self.store().knows(&holder)
+    pub fn contains_token(&self, token: &Secret) -> bool {
+        let token_hash = self.keys.for_token(token);
+        self.store().contains_token(&token_hash)
     }
 
     /// Returns whether two tokens are equal.
-    pub fn is_same(&self, one: &Secret, other: &Secret) -> bool {
-        self.keys.of_token(one) == self.keys.of_token(other)
+    pub fn is_same_token(&self, one: &Secret, other: &Secret) -> bool {
+        self.keys.for_token(one) == self.keys.for_token(other)
     }
 
     /// Returns the cached response for `key`.
     pub fn find(&self, key: &Key) -> Option<Relayed> {
         let now = Instant::now();
-        let answer = self
-            .store()
-            .find(key, now)
-            .map(|entry| entry.kept.answer(entry.end.saturating_duration_since(now)));
-        self.metrics.asked(answer.is_some());
-        answer
+        let response = self.store().find(key, now).map(|entry| {
+            entry
+                .response
+                .to_response(entry.expires_at.saturating_duration_since(now))
+        });
+        self.metrics.record_lookup(response.is_some());
+        response
     }
 
     /// Caches a response that contains a lease or token, and starts renewing it.
-    pub fn keep(&self, asked: &Asked<'_>, answer: &Relayed, found: Found) {
-        let (path, method) = (asked.path, asked.method);
-        let owner = asked.token.map(|token| self.keys.of_token(token));
-        let (life, owner) = match &found.held {
-            Held::Lease { id } => (Life::Lease(id.clone()), owner),
-            Held::Token {
+    pub fn store_response(
+        &self,
+        request: &CacheableRequest<'_>,
+        response: &Relayed,
+        info: LeaseInfo,
+    ) {
+        let (path, method) = (request.path, request.method);
+        let owner = request.token.map(|token| self.keys.for_token(token));
+        let (credential, owner) = match &info.leased {
+            Leased::Lease { id } => (CachedCredential::Lease(id.clone()), owner),
+            Leased::Token {
                 token,
                 accessor,
                 is_orphan,
@@ -159,145 +167,154 @@ impl Cache {
                 if owner.is_some() {
                     debug!(target: LOG, path, method, "setting parent context");
                 }
-                let holder = self.keys.of_token(token);
-                (Life::Token(holder, accessor.clone()), owner)
+                let token_hash = self.keys.for_token(token);
+                (CachedCredential::Token(token_hash, accessor.clone()), owner)
             }
         };
         let now = Instant::now();
-        let end = now.checked_add(found.life).unwrap_or(now);
+        let expires_at = now.checked_add(info.ttl).unwrap_or(now);
         debug!(target: LOG, path, method, "storing response into the cache");
         let entry = Entry {
-            kept: Kept::new(answer, found.life_at.clone()),
-            life,
+            response: CachedResponse::new(response, info.ttl_location.clone()),
+            credential,
             owner,
             path: path.into(),
             method: method.into(),
-            end,
-            fresh_until: fresh_until(end, found.life),
+            expires_at,
+            fresh_until: fresh_until(expires_at, info.ttl),
         };
         let mut store = self.store();
         // Identical requests may have run concurrently, and each caller uses its own response.
         // Serve the first from the cache, and keep renewing the others under a different key.
-        let is_taken = (store.find(&asked.key, now)).is_some_and(|first| first.life != entry.life);
-        let key = match is_taken || !found.renewable {
-            false => asked.key,
-            true => self.key_of_no_request(&entry.life),
+        let is_taken = (store.find(&request.key, now))
+            .is_some_and(|first| first.credential != entry.credential);
+        let key = match is_taken || !info.renewable {
+            false => request.key,
+            true => self.unserved_key(&entry.credential),
         };
-        let gone = store.insert(key, entry);
+        let removed = store.insert(key, entry);
         drop(store);
         // Eviction does not revoke leases. Their holders can use them until they expire.
-        self.evicted(&gone, "room");
-        self.keep_alive(asked, &key, &found);
+        self.evicted(&removed, "room");
+        self.start_renewing(request, &key, &info);
     }
 
     /// Returns a key that matches no request, for an entry that is renewed but never served.
-    fn key_of_no_request(&self, life: &Life) -> Key {
-        match life {
-            Life::Lease(id) => self.key_of(&[b"lease", id.as_bytes()]),
-            Life::Token(_, accessor) => self.key_of(&[b"accessor", accessor.as_bytes()]),
+    fn unserved_key(&self, credential: &CachedCredential) -> Key {
+        match credential {
+            CachedCredential::Lease(id) => self.request_key(&[b"lease", id.as_bytes()]),
+            CachedCredential::Token(_, accessor) => {
+                self.request_key(&[b"accessor", accessor.as_bytes()])
+            }
         }
     }
 
     /// Evicts the entries that a request has revoked.
-    pub fn end(&self, ends: &Ends, own: Option<&Secret>) {
-        let gone = match ends {
-            Ends::OwnToken => own.map_or_else(Vec::new, |token| self.remove_token(token)),
-            Ends::Token(token) => self.remove_token(token),
-            Ends::Orphaning(token) => {
-                let holder = self.keys.of_token(token);
-                self.store().remove_orphaning(&holder)
+    pub fn evict_revoked(&self, revocation: &Revocation, own_token: Option<&Secret>) {
+        let removed = match revocation {
+            Revocation::OwnToken => {
+                own_token.map_or_else(Vec::new, |token| self.remove_token(token))
             }
-            Ends::Accessor(accessor) => self.remove_accessor(accessor),
-            Ends::Lease(id) => self.store().remove_lease(id),
-            Ends::Prefix(prefix) => self.remove_prefix(prefix, own),
+            Revocation::Token(token) => self.remove_token(token),
+            Revocation::Orphaning(token) => {
+                let token_hash = self.keys.for_token(token);
+                self.store().remove_orphaning(&token_hash)
+            }
+            Revocation::Accessor(accessor) => self.remove_accessor(accessor),
+            Revocation::Lease(id) => self.store().remove_lease(id),
+            Revocation::Prefix(prefix) => self.remove_prefix(prefix, own_token),
         };
         // Log even if nothing was removed, because the watch may have reported the revocation
         // first.
-        match ends {
-            Ends::Lease(_) | Ends::Prefix(_) | Ends::Accessor(_) => {
+        match revocation {
+            Revocation::Lease(_) | Revocation::Prefix(_) | Revocation::Accessor(_) => {
                 debug!(target: LOG, "cancelling context of index attached to accessor");
             }
-            Ends::OwnToken | Ends::Token(_) | Ends::Orphaning(_) => {
+            Revocation::OwnToken | Revocation::Token(_) | Revocation::Orphaning(_) => {
                 debug!(target: LOG, "cancelling context of index attached to token");
             }
         }
         debug!(target: LOG, "successfully cleared matching cache entries");
         debug!(target: LOG, "triggered caching eviction from revocation request");
-        self.evicted(&gone, "revoked");
+        self.evicted(&removed, "revoked");
     }
 
     /// Stops serving everything under a revoked prefix. Without sudo, a caller revokes only its own
     /// leases, and the response does not say which case applied. Other callers' entries are
     /// therefore renewed until the cluster reports their revocation.
-    fn remove_prefix(&self, prefix: &str, caller: Option<&Secret>) -> Vec<Gone> {
-        let caller = caller.map(|token| self.keys.of_token(token));
+    fn remove_prefix(&self, prefix: &str, caller: Option<&Secret>) -> Vec<RemovedEntry> {
+        let caller = caller.map(|token| self.keys.for_token(token));
         let mut store = self.store();
-        let below = store.remove_all(|entry| match &entry.life {
-            Life::Lease(id) => is_below(id, prefix),
-            Life::Token(..) => {
+        let below = store.remove_all(|entry| match &entry.credential {
+            CachedCredential::Lease(id) => is_below(id, prefix),
+            CachedCredential::Token(..) => {
                 let path = entry.path.strip_prefix("/v1/").unwrap_or(&entry.path);
                 is_below(path, prefix)
             }
         });
-        let (mut gone, others): (Vec<_>, Vec<_>) = below.into_iter().partition(|(_, entry)| {
-            entry.owner == caller && matches!(&entry.life, Life::Lease(id) if is_below(id, prefix))
+        let (mut removed, others): (Vec<_>, Vec<_>) = below.into_iter().partition(|(_, entry)| {
+            entry.owner == caller
+                && matches!(&entry.credential, CachedCredential::Lease(id) if is_below(id, prefix))
         });
         for (_, entry) in others {
-            gone.extend(store.insert(self.key_of_no_request(&entry.life), entry));
+            removed.extend(store.insert(self.unserved_key(&entry.credential), entry));
         }
-        gone
+        removed
     }
 
-    fn remove_token(&self, token: &Secret) -> Vec<Gone> {
-        let holder = self.keys.of_token(token);
-        self.store().remove_token(&holder)
+    fn remove_token(&self, token: &Secret) -> Vec<RemovedEntry> {
+        let token_hash = self.keys.for_token(token);
+        self.store().remove_token(&token_hash)
     }
 
-    fn remove_accessor(&self, accessor: &str) -> Vec<Gone> {
+    fn remove_accessor(&self, accessor: &str) -> Vec<RemovedEntry> {
         let mut store = self.store();
-        let token = store.token_of(accessor);
+        let token = store.token_by_accessor(accessor);
         token.map_or_else(Vec::new, |token| store.remove_token(&token))
     }
 
     /// Removes entries on request, without revoking them.
-    pub fn clear(&self, clear: &Clear) {
-        let gone = match clear {
-            Clear::RequestPath(path) => self.store().remove_all(|entry| *entry.path == **path),
-            Clear::Lease(id) => self.store().remove_lease(id),
-            Clear::Token(token) => self.remove_token(token),
-            Clear::Accessor(accessor) => self.remove_accessor(accessor),
-            Clear::All => self.store().remove_all(|_| true),
+    pub fn clear(&self, clear: &ClearTarget) {
+        let removed = match clear {
+            ClearTarget::RequestPath(path) => {
+                self.store().remove_all(|entry| *entry.path == **path)
+            }
+            ClearTarget::Lease(id) => self.store().remove_lease(id),
+            ClearTarget::Token(token) => self.remove_token(token),
+            ClearTarget::Accessor(accessor) => self.remove_accessor(accessor),
+            ClearTarget::All => self.store().remove_all(|_| true),
         };
-        if !gone.is_empty() {
+        if !removed.is_empty() {
             match clear {
-                Clear::Lease(_) | Clear::Accessor(_) => {
+                ClearTarget::Lease(_) | ClearTarget::Accessor(_) => {
                     debug!(target: LOG, "canceling context of index attached to accessor");
                 }
-                Clear::Token(_) => {
+                ClearTarget::Token(_) => {
                     debug!(target: LOG, "canceling context of index attached to token");
                 }
-                Clear::RequestPath(_) | Clear::All => {}
+                ClearTarget::RequestPath(_) | ClearTarget::All => {}
             }
         }
         debug!(target: LOG, "successfully cleared matching cache entries");
-        self.evicted(&gone, "cleared");
+        self.evicted(&removed, "cleared");
     }
 
-    fn evicted(&self, gone: &[Gone], why: &'static str) {
-        self.let_go(gone);
-        for (key, entry) in gone {
+    fn evicted(&self, removed: &[RemovedEntry], reason: &'static str) {
+        self.stop_renewing(removed);
+        for (key, entry) in removed {
             let (path, method) = (&*entry.path, &*entry.method);
             debug!(target: LOG, path, "context cancelled; stopping renewer");
             debug!(target: LOG, id = ?key, path, method, "evicting index from cache");
-            self.metrics.evicted(why);
-            if !matches!(why, "room" | "unfollowed") {
-                let (Life::Lease(id) | Life::Token(_, id)) = &entry.life;
+            self.metrics.record_eviction(reason);
+            if !matches!(reason, "room" | "unfollowed") {
+                let (CachedCredential::Lease(id) | CachedCredential::Token(_, id)) =
+                    &entry.credential;
                 // There may be no subscribers.
-                let _ = self.lease_ends.send(Arc::from(id.as_str()));
+                let _ = self.lease_terminations.send(Arc::from(id.as_str()));
             }
         }
         let (entries, bytes) = self.store().size();
-        self.metrics.holds(entries, bytes);
+        self.metrics.set_size(entries, bytes);
     }
 
     /// Periodically evicts expired entries, until `stop` is cancelled.
@@ -305,8 +322,8 @@ impl Cache {
         let mut every = tokio::time::interval(Duration::from_millis(CACHE_SWEEP_MS));
         while stop.run_until_cancelled(every.tick()).await.is_some() {
             let now = Instant::now();
-            let gone = self.store().remove_all(|entry| entry.end <= now);
-            self.evicted(&gone, "over");
+            let removed = self.store().remove_all(|entry| entry.expires_at <= now);
+            self.evicted(&removed, "over");
         }
     }
 }

@@ -6,32 +6,32 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::kept::Kept;
-use super::{Holder, Key};
+use super::response::CachedResponse;
+use super::{Key, TokenHash};
 
 /// The lease or token in an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Life {
+pub enum CachedCredential {
     /// A lease ID.
     Lease(String),
     /// A token and its accessor.
-    Token(Holder, String),
+    Token(TokenHash, String),
 }
 
 /// A cached response and its metadata.
 pub struct Entry {
     /// The response.
-    pub kept: Kept,
+    pub response: CachedResponse,
     /// The lease or token that it contains.
-    pub life: Life,
+    pub credential: CachedCredential,
     /// The token that created it, and whose revocation also revokes it.
-    pub owner: Option<Holder>,
+    pub owner: Option<TokenHash>,
     /// The request's path, in a form that is safe to log.
     pub path: Arc<str>,
     /// The request's HTTP method.
     pub method: Arc<str>,
     /// The expiry time.
-    pub end: Instant,
+    pub expires_at: Instant,
     /// The time until which it is served.
     pub fresh_until: Instant,
 }
@@ -43,7 +43,7 @@ struct Slot {
 }
 
 /// An entry that was removed from the store.
-pub type Gone = (Key, Entry);
+pub type RemovedEntry = (Key, Entry);
 
 /// The cached entries and their indexes.
 pub struct Store {
@@ -51,8 +51,8 @@ pub struct Store {
     by_use: BTreeMap<u64, Key>,
     by_lease: HashMap<String, Key>,
     by_accessor: HashMap<String, Key>,
-    by_token: HashMap<Holder, Key>,
-    by_owner: HashMap<Holder, HashSet<Key>>,
+    by_token: HashMap<TokenHash, Key>,
+    by_owner: HashMap<TokenHash, HashSet<Key>>,
     uses: u64,
     bytes: usize,
     entries_max: usize,
@@ -106,7 +106,7 @@ impl Store {
     }
 
     /// Returns whether a token is cached, and marks it as used.
-    pub fn knows(&mut self, token: &Holder) -> bool {
+    pub fn contains_token(&mut self, token: &TokenHash) -> bool {
         let key = self.by_token.get(token).copied();
         if let Some(key) = &key {
             self.touch(key);
@@ -115,27 +115,27 @@ impl Store {
     }
 
     /// Inserts an entry, and returns those that it replaced or evicted.
-    pub fn insert(&mut self, key: Key, entry: Entry) -> Vec<Gone> {
-        let mut gone: Vec<Gone> = self.remove(&key).into_iter().collect();
+    pub fn insert(&mut self, key: Key, entry: Entry) -> Vec<RemovedEntry> {
+        let mut removed: Vec<RemovedEntry> = self.remove(&key).into_iter().collect();
         // If the same lease or token is cached under another key, the newer entry wins.
-        let same = match &entry.life {
-            Life::Lease(id) => self.by_lease.get(id),
-            Life::Token(holder, _) => self.by_token.get(holder),
+        let same = match &entry.credential {
+            CachedCredential::Lease(id) => self.by_lease.get(id),
+            CachedCredential::Token(token_hash, _) => self.by_token.get(token_hash),
         };
         if let Some(same) = same.copied() {
-            gone.extend(self.remove(&same));
+            removed.extend(self.remove(&same));
         }
-        match &entry.life {
-            Life::Lease(id) => drop(self.by_lease.insert(id.clone(), key)),
-            Life::Token(holder, accessor) => {
-                self.by_token.insert(*holder, key);
+        match &entry.credential {
+            CachedCredential::Lease(id) => drop(self.by_lease.insert(id.clone(), key)),
+            CachedCredential::Token(token_hash, accessor) => {
+                self.by_token.insert(*token_hash, key);
                 self.by_accessor.insert(accessor.clone(), key);
             }
         }
         if let Some(owner) = entry.owner {
             self.by_owner.entry(owner).or_default().insert(key);
         }
-        let bytes = entry.kept.bytes();
+        let bytes = entry.response.bytes();
         self.bytes += bytes;
         self.uses += 1;
         self.by_use.insert(self.uses, key);
@@ -145,20 +145,20 @@ impl Store {
             let Some(oldest) = self.by_use.values().next().copied() else {
                 break;
             };
-            gone.extend(self.remove(&oldest));
+            removed.extend(self.remove(&oldest));
         }
-        gone
+        removed
     }
 
     /// Removes one entry.
-    pub fn remove(&mut self, key: &Key) -> Option<Gone> {
+    pub fn remove(&mut self, key: &Key) -> Option<RemovedEntry> {
         let Slot { entry, used, bytes } = self.slots.remove(key)?;
         self.by_use.remove(&used);
         self.bytes -= bytes;
-        match &entry.life {
-            Life::Lease(id) => drop(self.by_lease.remove(id)),
-            Life::Token(holder, accessor) => {
-                self.by_token.remove(holder);
+        match &entry.credential {
+            CachedCredential::Lease(id) => drop(self.by_lease.remove(id)),
+            CachedCredential::Token(token_hash, accessor) => {
+                self.by_token.remove(token_hash);
                 self.by_accessor.remove(accessor);
             }
         }
@@ -174,33 +174,33 @@ impl Store {
     }
 
     /// Removes a token with all its descendants and their leases.
-    pub fn remove_token(&mut self, token: &Holder) -> Vec<Gone> {
-        let mut gone = Vec::new();
+    pub fn remove_token(&mut self, token: &TokenHash) -> Vec<RemovedEntry> {
+        let mut removed = Vec::new();
         let mut tokens = vec![*token];
         while let Some(token) = tokens.pop() {
             let own = self.by_token.get(&token).copied();
-            let made = self.by_owner.get(&token).into_iter().flatten().copied();
-            for key in own.into_iter().chain(made).collect::<Vec<_>>() {
-                let Some(one) = self.remove(&key) else {
+            let owned = self.by_owner.get(&token).into_iter().flatten().copied();
+            for key in own.into_iter().chain(owned).collect::<Vec<_>>() {
+                let Some(entry) = self.remove(&key) else {
                     continue;
                 };
-                if let Life::Token(child, _) = &one.1.life
+                if let CachedCredential::Token(child, _) = &entry.1.credential
                     && *child != token
                 {
                     tokens.push(*child);
                 }
-                gone.push(one);
+                removed.push(entry);
             }
         }
-        gone
+        removed
     }
 
     /// Removes a token and its leases, and orphans its children.
-    pub fn remove_orphaning(&mut self, token: &Holder) -> Vec<Gone> {
-        let made = self.by_owner.remove(token).into_iter().flatten();
-        let (children, leases): (Vec<Key>, Vec<Key>) = made.partition(|key| {
-            let life = self.slots.get(key).map(|slot| &slot.entry.life);
-            matches!(life, Some(Life::Token(..)))
+    pub fn remove_orphaning(&mut self, token: &TokenHash) -> Vec<RemovedEntry> {
+        let owned = self.by_owner.remove(token).into_iter().flatten();
+        let (children, leases): (Vec<Key>, Vec<Key>) = owned.partition(|key| {
+            let credential = self.slots.get(key).map(|slot| &slot.entry.credential);
+            matches!(credential, Some(CachedCredential::Token(..)))
         });
         for child in children {
             if let Some(slot) = self.slots.get_mut(&child) {
@@ -213,65 +213,70 @@ impl Store {
     }
 
     /// Removes a lease by its ID.
-    pub fn remove_lease(&mut self, id: &str) -> Vec<Gone> {
+    pub fn remove_lease(&mut self, id: &str) -> Vec<RemovedEntry> {
         let key = self.by_lease.get(id).copied();
         key.and_then(|key| self.remove(&key)).into_iter().collect()
     }
 
     /// Returns the token with this accessor.
-    pub fn token_of(&self, accessor: &str) -> Option<Holder> {
+    pub fn token_by_accessor(&self, accessor: &str) -> Option<TokenHash> {
         let slot = self.slots.get(self.by_accessor.get(accessor)?)?;
-        match &slot.entry.life {
-            Life::Token(holder, _) => Some(*holder),
-            Life::Lease(_) => None,
+        match &slot.entry.credential {
+            CachedCredential::Token(token_hash, _) => Some(*token_hash),
+            CachedCredential::Lease(_) => None,
         }
     }
 
     /// Removes all matching entries, and the descendants of the tokens among them.
-    pub fn remove_all(&mut self, is_meant: impl Fn(&Entry) -> bool) -> Vec<Gone> {
-        let meant = self.slots.iter().filter(|(_, slot)| is_meant(&slot.entry));
-        let keys: Vec<Key> = meant.map(|(key, _)| *key).collect();
-        let mut gone = Vec::new();
+    pub fn remove_all(&mut self, predicate: impl Fn(&Entry) -> bool) -> Vec<RemovedEntry> {
+        let matching = self.slots.iter().filter(|(_, slot)| predicate(&slot.entry));
+        let keys: Vec<Key> = matching.map(|(key, _)| *key).collect();
+        let mut removed = Vec::new();
         for key in keys {
-            let token = match self.slots.get(&key).map(|slot| &slot.entry.life) {
-                Some(Life::Token(token, _)) => *token,
-                Some(Life::Lease(_)) => {
-                    gone.extend(self.remove(&key));
+            let token = match self.slots.get(&key).map(|slot| &slot.entry.credential) {
+                Some(CachedCredential::Token(token, _)) => *token,
+                Some(CachedCredential::Lease(_)) => {
+                    removed.extend(self.remove(&key));
                     continue;
                 }
                 // Already removed with its parent.
                 None => continue,
             };
-            gone.extend(self.remove_token(&token));
+            removed.extend(self.remove_token(&token));
         }
-        gone
+        removed
     }
 
     /// Updates an entry's expiry time. The margin before expiry stays the same, even as renewals
     /// get shorter.
-    pub fn renewed(&mut self, key: &Key, end: Instant) -> Option<&Entry> {
+    pub fn set_expiry(&mut self, key: &Key, expires_at: Instant) -> Option<&Entry> {
         let entry = &mut self.slots.get_mut(key)?.entry;
-        let margin = entry.end.saturating_duration_since(entry.fresh_until);
-        (entry.end, entry.fresh_until) = (end, end.checked_sub(margin).unwrap_or(end));
+        let margin = entry
+            .expires_at
+            .saturating_duration_since(entry.fresh_until);
+        (entry.expires_at, entry.fresh_until) = (
+            expires_at,
+            expires_at.checked_sub(margin).unwrap_or(expires_at),
+        );
         Some(entry)
     }
 
     /// Returns a token's accessor.
-    pub fn accessor_of(&self, token: &Holder) -> Option<String> {
+    pub fn find_accessor(&self, token: &TokenHash) -> Option<String> {
         let slot = self.slots.get(self.by_token.get(token)?)?;
-        match &slot.entry.life {
-            Life::Token(_, accessor) => Some(accessor.clone()),
-            Life::Lease(_) => None,
+        match &slot.entry.credential {
+            CachedCredential::Token(_, accessor) => Some(accessor.clone()),
+            CachedCredential::Lease(_) => None,
         }
     }
 
     /// Returns the key of a lease's entry.
-    pub fn at_lease(&self, id: &str) -> Option<Key> {
+    pub fn key_by_lease(&self, id: &str) -> Option<Key> {
         self.by_lease.get(id).copied()
     }
 
     /// Returns the key of the entry for the token with this accessor.
-    pub fn at_accessor(&self, accessor: &str) -> Option<Key> {
+    pub fn key_by_accessor(&self, accessor: &str) -> Option<Key> {
         self.by_accessor.get(accessor).copied()
     }
 }

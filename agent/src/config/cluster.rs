@@ -9,8 +9,8 @@ use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, HostPort, Section, Value, as_string, defaults,
 };
 
-use super::options::{Options, of_env};
-use super::{keys, take};
+use super::options::{Options, from_env};
+use super::{keys, override_with};
 use crate::limits::CLUSTER_CALL_MS_MAX;
 
 const NO_SKIPPING: &str =
@@ -63,14 +63,14 @@ impl Draft {
             ("client_key", &mut self.client_key),
         ] {
             let path = section.parse(key, |value| as_string(value).map(PathBuf::from))?;
-            take(slot, path.map(|set| set.value));
+            override_with(slot, path.map(|set| set.value));
         }
         let name = section.parse("tls_server_name", as_string)?;
-        take(&mut self.tls_server_name, name.map(|set| set.value));
+        override_with(&mut self.tls_server_name, name.map(|set| set.value));
         if let Some(retry) = section.block("retry")? {
             let mut retry = retry.with(&keys::RETRY);
             let retries = retry.parse("num_retries", as_retries)?;
-            take(&mut self.never_retry, retries.map(|set| set.value));
+            override_with(&mut self.never_retry, retries.map(|set| set.value));
             retry.finish(warnings)?;
         }
         section.finish(warnings)
@@ -81,12 +81,12 @@ impl Draft {
         options: &Options,
         env: &Environment,
     ) -> Result<ClusterConfig, ConfigError> {
-        let path = |name| of_env(env, name, |text| Ok(PathBuf::from(text)));
+        let path = |name| from_env(env, name, |text| Ok(PathBuf::from(text)));
         let skips = |text: &str| match text {
             "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(()),
             _ => Err(NO_SKIPPING.to_owned()),
         };
-        of_env(env, "SKIP_VERIFY", skips)?;
+        from_env(env, "SKIP_VERIFY", skips)?;
         let client_cert = options.client_cert.clone().or(path("CLIENT_CERT")?);
         let client_key = options.client_key.clone().or(path("CLIENT_KEY")?);
         let client_identity = match (
@@ -102,17 +102,17 @@ impl Draft {
                 });
             }
         };
-        let given = match &options.address {
+        let overridden = match &options.address {
             Some(text) => {
-                let given = several(text);
-                Some(given.map_err(|problem| ConfigError::File {
+                let overridden = parse_address_list(text);
+                Some(overridden.map_err(|problem| ConfigError::File {
                     path: PathBuf::from("-address"),
                     problem,
                 })?)
             }
-            None => of_env(env, "ADDR", several)?,
+            None => from_env(env, "ADDR", parse_address_list)?,
         };
-        let usual = || {
+        let default_addresses = || {
             let host = HostPort::new("127.0.0.1", defaults::API_PORT);
             host.map(|host| vec![ApiUrl::new(true, host)])
                 .unwrap_or_default()
@@ -120,13 +120,15 @@ impl Draft {
         let name = |text: &str| Ok(text.to_owned());
         let tls_server_name = options.tls_server_name.clone();
         Ok(ClusterConfig {
-            addresses: given.or(self.addresses).unwrap_or_else(usual),
+            addresses: overridden
+                .or(self.addresses)
+                .unwrap_or_else(default_addresses),
             ca_cert: options.ca_cert.clone().or(path("CACERT")?).or(self.ca_cert),
             ca_path: path("CAPATH")?.or(self.ca_path),
-            ca_pem: of_env(env, "CACERT_BYTES", name)?,
+            ca_pem: from_env(env, "CACERT_BYTES", name)?,
             client_identity,
             tls_server_name: tls_server_name
-                .or(of_env(env, "TLS_SERVER_NAME", name)?)
+                .or(from_env(env, "TLS_SERVER_NAME", name)?)
                 .or(self.tls_server_name),
             never_retry: self.never_retry.unwrap_or_default(),
         })
@@ -146,20 +148,20 @@ fn as_retries(value: &Value) -> Result<bool, String> {
 
 fn addresses(value: &Value) -> Result<Vec<ApiUrl>, String> {
     let NodeKind::List(elements, _) = &value.kind else {
-        return several(&as_string(value)?);
+        return parse_address_list(&as_string(value)?);
     };
     let one = |element: &_| -> Result<ApiUrl, String> {
         let element: &tenure_core::hcl::Element = element;
         ApiUrl::parse(&as_string(&element.node)?)
     };
-    let found: Vec<_> = elements.iter().map(one).collect::<Result<_, _>>()?;
-    match found.is_empty() {
+    let urls: Vec<_> = elements.iter().map(one).collect::<Result<_, _>>()?;
+    match urls.is_empty() {
         true => Err("must not be empty".to_owned()),
-        false => Ok(found),
+        false => Ok(urls),
     }
 }
 
-fn several(text: &str) -> Result<Vec<ApiUrl>, String> {
+fn parse_address_list(text: &str) -> Result<Vec<ApiUrl>, String> {
     text.split(',')
         .map(|one| ApiUrl::parse(one.trim()))
         .collect()
@@ -185,7 +187,7 @@ impl ClusterConfig {
     }
 
     /// Returns the modification time of each certificate file.
-    pub(crate) fn certificates_written(&self) -> Vec<Option<SystemTime>> {
+    pub(crate) fn certificate_mtimes(&self) -> Vec<Option<SystemTime>> {
         let identity = self.client_identity.iter();
         let identity = identity.flat_map(|(certificate, key)| [certificate, key]);
         let files = (self.ca_cert.iter().chain(&self.ca_path)).chain(identity);
@@ -195,25 +197,25 @@ impl ClusterConfig {
     }
 
     fn with_tls(&self, mut builder: Builder) -> Result<Builder, String> {
-        let mut authorities = Vec::new();
+        let mut ca_bundle = Vec::new();
         if let Some(file) = &self.ca_cert {
-            authorities.extend(read(file)?);
+            ca_bundle.extend(read(file)?);
         }
-        if let Some(folder) = &self.ca_path {
-            let unreadable = |error| format!("{}: {error}", folder.display());
-            for entry in std::fs::read_dir(folder).map_err(unreadable)? {
+        if let Some(dir) = &self.ca_path {
+            let unreadable = |error| format!("{}: {error}", dir.display());
+            for entry in std::fs::read_dir(dir).map_err(unreadable)? {
                 let path = entry.map_err(unreadable)?.path();
                 if path.is_file() {
-                    authorities.push(b'\n');
-                    authorities.extend(read(&path)?);
+                    ca_bundle.push(b'\n');
+                    ca_bundle.extend(read(&path)?);
                 }
             }
         }
-        if let (true, Some(pem)) = (authorities.is_empty(), &self.ca_pem) {
-            authorities.extend(pem.bytes());
+        if let (true, Some(pem)) = (ca_bundle.is_empty(), &self.ca_pem) {
+            ca_bundle.extend(pem.bytes());
         }
-        if !authorities.is_empty() {
-            builder = builder.ca_pem(authorities);
+        if !ca_bundle.is_empty() {
+            builder = builder.ca_pem(ca_bundle);
         }
         if let Some((certificate, key)) = &self.client_identity {
             let key = String::from_utf8(read(key)?)

@@ -1,13 +1,13 @@
 //! The top-level and `vault` configuration keys. `docs/agent-configuration.md` is generated from
 //! these tables and those of the other stanzas, which are listed here.
 
-use tenure_edge::config::keys::Foreign::{Ignored, RefusedUnlessFalse};
-use tenure_edge::config::keys::{ForeignKeys, PATH, TEXT, Table, Takes, key, no, none};
+use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnlessFalse};
+use tenure_edge::config::keys::{KeyTable, PATH, TEXT, UnsupportedKeys, ValueType, key, no, none};
 
 use crate::{auth, proxy, sink, template};
 
 /// Returns all tables, in documentation order.
-pub fn tables() -> Vec<&'static Table> {
+pub fn tables() -> Vec<&'static KeyTable> {
     let mut tables = vec![
         &TOP,
         &CLUSTER,
@@ -25,62 +25,62 @@ pub fn tables() -> Vec<&'static Table> {
 const STDERR_LOGS: &str = "logs go to standard error; use the service manager to store them";
 
 /// The top-level keys.
-pub const TOP: Table = Table {
+pub const TOP: KeyTable = KeyTable {
     stanza: "",
     about: "Top-level settings.",
     keys: &[
         key(
             "vault",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Address and TLS settings of the cluster.",
         ),
-        key("tenure", Takes::Stanza, none, "Alias for `vault`."),
+        key("tenure", ValueType::Stanza, none, "Alias for `vault`."),
         key(
             "auto_auth",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Configures how the agent logs in and where it writes the token.",
         ),
         key(
             "listener",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Address on which the agent serves requests. Repeat the stanza for each address.",
         ),
         key(
             "cache",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Caches responses that contain tokens or leases for as long as these are valid.",
         ),
         key(
             "api_proxy",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Selects the token used for forwarded requests.",
         ),
         key(
             "template",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "File to render from secrets. Repeat the stanza for each file.",
         ),
         key(
             "template_config",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Settings shared by all templates.",
         ),
         key(
             "env_template",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Environment variable to render from secrets for the `exec` child process.",
         ),
         key(
             "exec",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Child process that receives secrets as environment variables.",
         ),
@@ -92,28 +92,28 @@ pub const TOP: Table = Table {
         ),
         key(
             "exit_after_auth",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Exit once the token is written to every sink and every template is rendered.",
         ),
         key(
             "log_level",
-            Takes::Text("`trace`, `debug`, `info`, `warn` or `error`"),
+            ValueType::Text("`trace`, `debug`, `info`, `warn` or `error`"),
             || "info".into(),
             "Log level. Logs go to standard error.",
         ),
         key(
             "log_format",
-            Takes::Text("`standard` or `json`"),
+            ValueType::Text("`standard` or `json`"),
             || "standard".into(),
             "Log format: human-readable text, or one JSON object per line.",
         ),
     ],
-    foreign: TOP_OF_OTHERS,
+    unsupported: FOREIGN_TOP_KEYS,
 };
 
 /// Top-level keys of Vault's and OpenBao's agents that Tenure ignores.
-const TOP_OF_OTHERS: ForeignKeys = &[
+const FOREIGN_TOP_KEYS: UnsupportedKeys = &[
     ("log_file", Ignored(STDERR_LOGS)),
     ("log_rotate_bytes", Ignored(STDERR_LOGS)),
     ("log_rotate_duration", Ignored(STDERR_LOGS)),
@@ -133,7 +133,7 @@ const TOP_OF_OTHERS: ForeignKeys = &[
 ];
 
 /// Keys of the `vault` or `tenure` stanza.
-pub const CLUSTER: Table = Table {
+pub const CLUSTER: KeyTable = KeyTable {
     stanza: "vault",
     about: "Address and TLS settings of the cluster. `tenure` is an alias. Command-line flags \
          override the environment (`TENURE_ADDR`, `TENURE_CACERT`, `TENURE_CAPATH`, \
@@ -143,7 +143,7 @@ pub const CLUSTER: Table = Table {
     keys: &[
         key(
             "address",
-            Takes::Text("URL, or a list or comma-separated string of URLs"),
+            ValueType::Text("URL, or a list or comma-separated string of URLs"),
             || "https://127.0.0.1:8200".into(),
             "Server addresses. If one is unreachable, the agent tries the next.",
         ),
@@ -174,15 +174,15 @@ pub const CLUSTER: Table = Table {
         ),
         key(
             "retry",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Retry settings for failed calls.",
         ),
     ],
-    foreign: &[
+    unsupported: &[
         (
             "tls_skip_verify",
-            RefusedUnlessFalse(
+            RejectedUnlessFalse(
                 "certificate verification cannot be disabled; set ca_cert to the CA \
                  certificate instead",
             ),
@@ -199,17 +199,17 @@ pub const CLUSTER: Table = Table {
 };
 
 /// Keys of `vault { retry { … } }`.
-pub const RETRY: Table = Table {
+pub const RETRY: KeyTable = KeyTable {
     stanza: "vault: retry",
     about: "Retry settings for failed calls.",
     keys: &[key(
         "num_retries",
-        Takes::Text("integer"),
+        ValueType::Text("integer"),
         || "0".into(),
         "A negative value disables retries. With any other value, a call is retried on each \
          server in turn until its deadline, unless it could be executed twice.",
     )],
-    foreign: &[(
+    unsupported: &[(
         "backoff",
         Ignored("the backoff is fixed, and grows from 25 ms to 1 s"),
     )],

@@ -18,7 +18,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tenure_core::hcl::Document;
 use tenure_edge::config::{
-    ApiUrl, ConfigError, Environment, LogConfig, LogFormat, LogLevel, Section, Set, as_bool,
+    ApiUrl, ConfigError, Configured, Environment, LogConfig, LogFormat, LogLevel, Section, as_bool,
     as_string, source,
 };
 
@@ -52,14 +52,14 @@ pub struct AgentConfig {
 /// The settings merged from the files read so far.
 #[derive(Default)]
 struct Draft {
-    log_level: Option<Set<LogLevel>>,
-    log_format: Option<Set<LogFormat>>,
+    log_level: Option<Configured<LogLevel>>,
+    log_format: Option<Configured<LogFormat>>,
     cluster: cluster::Draft,
     auto_auth: Option<AutoAuth>,
     proxy: ProxyConfig,
     template: TemplateConfig,
-    pid_file: Option<Set<PathBuf>>,
-    exit_after_auth: Option<Set<bool>>,
+    pid_file: Option<Configured<PathBuf>>,
+    exit_after_auth: Option<Configured<bool>>,
     warnings: Vec<String>,
 }
 
@@ -71,12 +71,12 @@ impl AgentConfig {
     /// A file is unreadable or invalid. The error names the file and line.
     pub fn load(options: &Options, env: &Environment) -> Result<Self, ConfigError> {
         let mut draft = Draft::default();
-        for file in source::files_of(&options.config)? {
+        for file in source::expand_paths(&options.config)? {
             let (file, document) = source::read(&file)?;
             draft.read(file, document)?;
         }
         if options.config.is_empty() {
-            let (file, document) = of_environment(env)?;
+            let (file, document) = read_from_environment(env)?;
             draft.read(file, document)?;
         }
         draft.finish(options, env)
@@ -84,13 +84,13 @@ impl AgentConfig {
 }
 
 /// Reads a base64-encoded configuration from the environment, as injected pods use (`inject`).
-fn of_environment(env: &Environment) -> Result<(Arc<Path>, Document), ConfigError> {
+fn read_from_environment(env: &Environment) -> Result<(Arc<Path>, Document), ConfigError> {
     let decode = |text: &str| {
         let bytes = STANDARD.decode(text.trim()).ok();
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         text.ok_or_else(|| "is not base64-encoded UTF-8 text".to_owned())
     };
-    let text = options::of_env(env, "CONFIG", decode)?;
+    let text = options::from_env(env, "CONFIG", decode)?;
     let text = text.ok_or(ConfigError::Missing {
         key: "-config",
         problem: "is required unless TENURE_CONFIG contains a configuration",
@@ -99,7 +99,7 @@ fn of_environment(env: &Environment) -> Result<(Arc<Path>, Document), ConfigErro
 }
 
 /// Overrides `slot` if a later file sets the value.
-fn take<T>(slot: &mut Option<T>, later: Option<T>) {
+fn override_with<T>(slot: &mut Option<T>, later: Option<T>) {
     if later.is_some() {
         *slot = later;
     }
@@ -110,12 +110,12 @@ impl Draft {
         let mut top = Section::top(file, document, &keys::TOP);
         let path = |value: &_| as_string(value).map(PathBuf::from);
         let level = top.parse("log_level", |value| LogLevel::parse(&as_string(value)?))?;
-        take(&mut self.log_level, level);
+        override_with(&mut self.log_level, level);
         let format = top.parse("log_format", |value| LogFormat::parse(&as_string(value)?))?;
-        take(&mut self.log_format, format);
-        take(&mut self.pid_file, top.parse("pid_file", path)?);
+        override_with(&mut self.log_format, format);
+        override_with(&mut self.pid_file, top.parse("pid_file", path)?);
         let exit = top.parse("exit_after_auth", as_bool)?;
-        take(&mut self.exit_after_auth, exit);
+        override_with(&mut self.exit_after_auth, exit);
         for name in ["vault", "tenure"] {
             if let Some(section) = top.block(name)? {
                 self.cluster.read(section, &mut self.warnings)?;
@@ -147,8 +147,8 @@ impl Draft {
                 problem: "is required to render templates",
             });
         }
-        let level = options::of_env(env, "LOG_LEVEL", LogLevel::parse)?;
-        let format = options::of_env(env, "LOG_FORMAT", LogFormat::parse)?;
+        let level = options::from_env(env, "LOG_LEVEL", LogLevel::parse)?;
+        let format = options::from_env(env, "LOG_FORMAT", LogFormat::parse)?;
         let format = options.log_format.or(format);
         let format = format.or(self.log_format.map(|set| set.value));
         let cluster = self.cluster.finish(options, env)?;

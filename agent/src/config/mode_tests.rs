@@ -3,7 +3,7 @@
 use tenure_edge::config::ListenAddress;
 
 use super::AgentConfig;
-use super::tests::{load, nothing};
+use super::tests::{empty_env, load};
 
 const HCL: &str = r#"
 auto_auth {
@@ -26,7 +26,7 @@ const PLACEHOLDERS: [&str; 3] = ["SINK", "PERMS", "SOCKET"];
 fn with_modes(text: &str, modes: [&str; 3]) -> Result<AgentConfig, String> {
     let values = PLACEHOLDERS.into_iter().zip(modes);
     let text = values.fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
-    load(&text, &nothing())
+    load(&text, &empty_env())
 }
 
 /// Asserts that all three keys read `written` as `expected`, with this many warnings in total.

@@ -28,7 +28,7 @@ pub struct Options {
 }
 
 /// Parses an environment variable, if it is set.
-pub(super) fn of_env<T>(
+pub(super) fn from_env<T>(
     env: &Environment,
     name: &str,
     read: impl FnOnce(&str) -> Result<T, String>,

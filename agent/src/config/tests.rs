@@ -6,19 +6,19 @@ use super::{AgentConfig, Options};
 
 /// Loads `text` as the agent's only configuration file.
 pub(super) fn load(text: &str, env: &Environment) -> Result<AgentConfig, String> {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("agent.hcl");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("agent.hcl");
     std::fs::write(&path, text).unwrap();
     let options = Options {
         config: vec![path],
         ..Options::default()
     };
-    let shown = folder.path().display().to_string();
-    AgentConfig::load(&options, env).map_err(|error| error.to_string().replace(&shown, ""))
+    let dir_text = dir.path().display().to_string();
+    AgentConfig::load(&options, env).map_err(|error| error.to_string().replace(&dir_text, ""))
 }
 
-pub(super) fn nothing() -> Environment {
-    Environment::of([], None)
+pub(super) fn empty_env() -> Environment {
+    Environment::from_pairs([], None)
 }
 
 const SINGLE: &str = r#"
@@ -43,33 +43,36 @@ const OTHERS: [&str; 3] = [
 ];
 
 #[test]
-fn all_ways_to_write_it_say_the_same() {
-    let wanted = load(SINGLE, &nothing()).unwrap();
-    assert_eq!(wanted.auto_auth.as_ref().unwrap().method.mount, "k8s/one");
-    assert_eq!(wanted.auto_auth.as_ref().unwrap().sinks[0].file.mode, 0o640);
+fn equivalent_syntaxes_parse_identically() {
+    let expected = load(SINGLE, &empty_env()).unwrap();
+    assert_eq!(expected.auto_auth.as_ref().unwrap().method.mount, "k8s/one");
+    assert_eq!(
+        expected.auto_auth.as_ref().unwrap().sinks[0].file.mode,
+        0o640
+    );
     for other in OTHERS {
         let other = other.replace(r#""sinks": null, "#, "");
-        let found = load(&other, &nothing()).unwrap();
-        assert_eq!(found.auto_auth, wanted.auto_auth, "{other}");
-        assert_eq!(found.cluster, wanted.cluster, "{other}");
+        let config = load(&other, &empty_env()).unwrap();
+        assert_eq!(config.auto_auth, expected.auto_auth, "{other}");
+        assert_eq!(config.cluster, expected.cluster, "{other}");
     }
 }
 
 #[test]
-fn the_environment_and_the_command_line_go_before_the_file() {
-    let env = Environment::of(
+fn environment_and_flags_override_the_file() {
+    let env = Environment::from_pairs(
         [
             ("VAULT_ADDR", "https://a:1,https://b:2"),
             ("TENURE_LOG_LEVEL", "trace"),
         ],
         None,
     );
-    let found = load(SINGLE, &env).unwrap();
-    assert_eq!(found.cluster.addresses.len(), 2);
-    assert_eq!(found.log.level, LogLevel::Trace);
-    assert_eq!(found.log.format, LogFormat::Agent);
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("agent.json");
+    let config = load(SINGLE, &env).unwrap();
+    assert_eq!(config.cluster.addresses.len(), 2);
+    assert_eq!(config.log.level, LogLevel::Trace);
+    assert_eq!(config.log.format, LogFormat::Agent);
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("agent.json");
     std::fs::write(&path, OTHERS[0]).unwrap();
     let options = Options {
         config: vec![path],
@@ -78,17 +81,17 @@ fn the_environment_and_the_command_line_go_before_the_file() {
         exit_after_auth: true,
         ..Options::default()
     };
-    let found = AgentConfig::load(&options, &env).unwrap();
-    assert_eq!(found.cluster.addresses[0].to_string(), "http://c:3");
-    assert_eq!(found.log.level, LogLevel::Warn);
-    assert!(found.exit_after_auth);
+    let config = AgentConfig::load(&options, &env).unwrap();
+    assert_eq!(config.cluster.addresses[0].to_string(), "http://c:3");
+    assert_eq!(config.log.level, LogLevel::Warn);
+    assert!(config.exit_after_auth);
 }
 
 #[test]
-fn errors_say_where_and_what() {
+fn errors_name_the_location_and_problem() {
     let method =
         |inside: &str| format!("auto_auth {{\n  method \"approle\" {{\n    {inside}\n  }}\n}}");
-    for (text, wanted) in [
+    for (text, expected) in [
         (
             "vault {\n  address = \"10.0.0.1\"\n}".to_owned(),
             "/agent.hcl:2:3: vault: address: ",
@@ -127,13 +130,13 @@ fn errors_say_where_and_what() {
             "/agent.hcl:1:1: nonsense: unknown key",
         ),
     ] {
-        let error = load(&text, &nothing()).unwrap_err();
-        assert!(error.contains(wanted), "{text}: {error}");
+        let error = load(&text, &empty_env()).unwrap_err();
+        assert!(error.contains(expected), "{text}: {error}");
     }
     let good = method(
         "namespace = \"root\"\n max_backoff = \"1m\"\n config = { role_id_file_path = \"x\" }",
     );
-    let method = load(&good, &nothing()).unwrap().auto_auth.unwrap().method;
+    let method = load(&good, &empty_env()).unwrap().auto_auth.unwrap().method;
     assert_eq!(method.mount, "approle");
     assert_eq!(method.max_backoff, Duration::from_secs(60));
 }

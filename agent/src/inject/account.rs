@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use super::config::BY_TOKEN;
+use super::config::KUBERNETES_AUTH;
 use super::pod::list;
 use super::table;
-use super::values::{Annotations, Refusal};
+use super::values::{AnnotationError, Annotations};
 
 /// Mount path for a token that none of the pod's containers mounts.
-const FOLDER: &str = "/var/run/secrets/vault.hashicorp.com/serviceaccount";
+const TOKEN_DIR: &str = "/var/run/secrets/vault.hashicorp.com/serviceaccount";
 /// Name of the volume created for such a token.
 const VOLUME: &str = "vault-agent-account";
 /// The token's TTL. The kubelet replaces it after 80% of this time.
@@ -22,23 +22,23 @@ pub(super) struct AccountToken {
     pub mount: Value,
     /// A volume to add to the pod, if needed.
     pub volume: Option<Value>,
-    folder: String,
+    dir: String,
     file: String,
 }
 
 impl AccountToken {
-    fn new(name: &str, folder: &str, file: &str) -> Self {
+    fn new(name: &str, dir: &str, file: &str) -> Self {
         Self {
-            mount: json!({ "name": name, "mountPath": folder, "readOnly": true }),
+            mount: json!({ "name": name, "mountPath": dir, "readOnly": true }),
             volume: None,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             file: file.to_owned(),
         }
     }
 
     /// Returns the token's file path.
     pub(super) fn path(&self) -> String {
-        format!("{}/{}", self.folder, self.file)
+        format!("{}/{}", self.dir, self.file)
     }
 }
 
@@ -46,34 +46,35 @@ impl AccountToken {
 pub(super) fn find(
     pod: &Value,
     annotations: &Annotations<'_>,
-) -> Result<Option<AccountToken>, Refusal> {
+) -> Result<Option<AccountToken>, AnnotationError> {
     let mounts = || {
         let containers = list(pod, "containers").iter();
-        let mounts = containers.filter_map(|one| one["volumeMounts"].as_array());
+        let mounts = containers.filter_map(|item| item["volumeMounts"].as_array());
         mounts
             .flatten()
             .filter_map(|mount| Some((mount["name"].as_str()?, mount["mountPath"].as_str()?)))
     };
-    if let Some(name) = annotations.some(&table::ACCOUNT_TOKEN_VOLUME) {
-        let refuse =
-            |problem: String| Err(annotations.refuse(&table::ACCOUNT_TOKEN_VOLUME, None, problem));
+    if let Some(name) = annotations.non_empty(&table::ACCOUNT_TOKEN_VOLUME) {
+        let reject =
+            |problem: String| Err(annotations.error(&table::ACCOUNT_TOKEN_VOLUME, None, problem));
         let mut volumes = list(pod, "volumes").iter();
         let Some(volume) = volumes.find(|volume| volume["name"] == name) else {
-            return refuse(format!("the pod has no volume {name:?}"));
+            return reject(format!("the pod has no volume {name:?}"));
         };
         let sources = volume["projected"]["sources"].as_array();
         let mut sources = sources.into_iter().flatten();
-        let Some(file) = sources.find_map(|one| one["serviceAccountToken"]["path"].as_str()) else {
-            return refuse(format!("volume {name:?} has no service account token"));
+        let Some(file) = sources.find_map(|item| item["serviceAccountToken"]["path"].as_str())
+        else {
+            return reject(format!("volume {name:?} has no service account token"));
         };
         let mounted = mounts().find(|(volume, _)| *volume == name);
-        let folder = mounted.map_or(FOLDER, |(_, folder)| folder);
-        return Ok(Some(AccountToken::new(name, folder, file)));
+        let dir = mounted.map_or(TOKEN_DIR, |(_, dir)| dir);
+        return Ok(Some(AccountToken::new(name, dir, file)));
     }
-    if let Some((name, folder)) = mounts().find(|(_, path)| path.contains("serviceaccount")) {
-        return Ok(Some(AccountToken::new(name, folder, "token")));
+    if let Some((name, dir)) = mounts().find(|(_, path)| path.contains("serviceaccount")) {
+        return Ok(Some(AccountToken::new(name, dir, "token")));
     }
-    if annotations.text(&table::AUTH_TYPE) != BY_TOKEN {
+    if annotations.text(&table::AUTH_TYPE) != KUBERNETES_AUTH {
         return Ok(None);
     }
     let source = json!({ "path": "token", "expirationSeconds": TOKEN_SECONDS });
@@ -82,6 +83,6 @@ pub(super) fn find(
             "name": VOLUME,
             "projected": { "sources": [{ "serviceAccountToken": source }] },
         })),
-        ..AccountToken::new(VOLUME, FOLDER, "token")
+        ..AccountToken::new(VOLUME, TOKEN_DIR, "token")
     }))
 }

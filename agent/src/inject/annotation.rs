@@ -17,9 +17,9 @@ pub struct Annotation {
     /// Its name or name stem, without the prefix.
     pub name: &'static str,
     /// The suffix that the name accepts.
-    pub form: Form,
+    pub suffix: Suffix,
     /// The type of its value.
-    pub takes: Takes,
+    pub value_type: ValueType,
     /// Its default, as a literal value. Where it describes a value instead, it is only used in the
     /// documentation.
     pub default: &'static str,
@@ -28,34 +28,34 @@ pub struct Annotation {
     /// Its description.
     pub about: &'static str,
     /// Set if Tenure does not support it.
-    pub foreign: Option<Foreign>,
+    pub foreign: Option<Unsupported>,
 }
 
 /// How Tenure handles an unsupported annotation of Vault's injector.
 #[derive(Clone, Copy, Debug)]
-pub enum Foreign {
+pub enum Unsupported {
     /// It is ignored, for the given reason.
     Ignored(&'static str),
     /// The pod is rejected, for the given reason, unless it has the given value.
-    RefusedUnless(&'static str, &'static str),
+    RejectedUnless(&'static str, &'static str),
 }
 
 /// The suffix that may follow an annotation's name, after a dash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum Suffix {
     /// No suffix.
-    One,
+    Absent,
     /// A secret's name.
-    Each,
+    SecretName,
     /// A secret's name, or no suffix to apply to all secrets.
-    Either,
+    OptionalSecretName,
     /// A configuration key.
     Option,
 }
 
 /// The type of an annotation's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Takes {
+pub enum ValueType {
     /// `true` or `false`.
     Flag,
     /// Any string.
@@ -67,22 +67,22 @@ pub enum Takes {
     /// `250m`, `64Mi`.
     Quantity,
     /// A fraction above 0 and up to 1, such as `0.9`.
-    Share,
+    Fraction,
     /// One of these strings.
     OneOf(&'static [&'static str]),
 }
 
-const fn of(
-    form: Form,
+const fn define(
+    suffix: Suffix,
     name: &'static str,
-    takes: Takes,
+    value_type: ValueType,
     default: &'static str,
     about: &'static str,
 ) -> Annotation {
     Annotation {
         name,
-        form,
-        takes,
+        suffix,
+        value_type,
         default,
         flag: None,
         about,
@@ -90,52 +90,60 @@ const fn of(
     }
 }
 
-pub(super) const fn one(
+pub(super) const fn plain(
     name: &'static str,
-    takes: Takes,
+    value_type: ValueType,
     default: &'static str,
     about: &'static str,
 ) -> Annotation {
-    of(Form::One, name, takes, default, about)
+    define(Suffix::Absent, name, value_type, default, about)
 }
 
-pub(super) const fn each(
+pub(super) const fn per_secret(
     name: &'static str,
-    takes: Takes,
+    value_type: ValueType,
     default: &'static str,
     about: &'static str,
 ) -> Annotation {
-    of(Form::Each, name, takes, default, about)
+    define(Suffix::SecretName, name, value_type, default, about)
 }
 
-pub(super) const fn either(
+pub(super) const fn global_or_per_secret(
     name: &'static str,
-    takes: Takes,
+    value_type: ValueType,
     default: &'static str,
     about: &'static str,
 ) -> Annotation {
-    of(Form::Either, name, takes, default, about)
+    define(Suffix::OptionalSecretName, name, value_type, default, about)
 }
 
 pub(super) const fn option(
     name: &'static str,
-    takes: Takes,
+    value_type: ValueType,
     default: &'static str,
     about: &'static str,
 ) -> Annotation {
-    of(Form::Option, name, takes, default, about)
+    define(Suffix::Option, name, value_type, default, about)
 }
 
-pub(super) const fn ignored(name: &'static str, why: &'static str) -> Annotation {
-    Annotation::foreign(name, Form::Either, Foreign::Ignored(why))
+pub(super) const fn ignored(name: &'static str, reason: &'static str) -> Annotation {
+    Annotation::foreign(
+        name,
+        Suffix::OptionalSecretName,
+        Unsupported::Ignored(reason),
+    )
 }
 
-pub(super) const fn refused_unless(
+pub(super) const fn rejected_unless(
     name: &'static str,
     value: &'static str,
-    why: &'static str,
+    reason: &'static str,
 ) -> Annotation {
-    Annotation::foreign(name, Form::One, Foreign::RefusedUnless(value, why))
+    Annotation::foreign(
+        name,
+        Suffix::Absent,
+        Unsupported::RejectedUnless(value, reason),
+    )
 }
 
 impl Annotation {
@@ -146,51 +154,59 @@ impl Annotation {
         }
     }
 
-    const fn foreign(name: &'static str, form: Form, foreign: Foreign) -> Self {
+    const fn foreign(name: &'static str, suffix: Suffix, foreign: Unsupported) -> Self {
         Self {
             foreign: Some(foreign),
-            ..of(form, name, Takes::Text, "", "")
+            ..define(suffix, name, ValueType::Text, "", "")
         }
     }
 
     /// Returns the annotation that matches `name`, and the suffix. The longest match wins, so
     /// `agent-inject-template-file-a` is not a template named `file-a`.
     pub(super) fn find(name: &str) -> Option<(&'static Self, Option<&str>)> {
-        let whole = |one: &&Self| one.name == name && matches!(one.form, Form::One | Form::Either);
-        if let Some(one) = ALL.iter().find(whole) {
-            return Some((one, None));
+        let is_exact_match = |candidate: &&Self| {
+            candidate.name == name
+                && matches!(
+                    candidate.suffix,
+                    Suffix::Absent | Suffix::OptionalSecretName
+                )
+        };
+        if let Some(candidate) = ALL.iter().find(is_exact_match) {
+            return Some((candidate, None));
         }
-        let parts = ALL.iter().filter(|one| one.form != Form::One);
-        let parts = parts.filter_map(|one| {
-            let rest = name.strip_prefix(one.name)?.strip_prefix('-')?;
-            (!rest.is_empty()).then_some((one, Some(rest)))
+        let parts = ALL
+            .iter()
+            .filter(|candidate| candidate.suffix != Suffix::Absent);
+        let parts = parts.filter_map(|candidate| {
+            let rest = name.strip_prefix(candidate.name)?.strip_prefix('-')?;
+            (!rest.is_empty()).then_some((candidate, Some(rest)))
         });
-        parts.max_by_key(|(one, _)| one.name.len())
+        parts.max_by_key(|(candidate, _)| candidate.name.len())
     }
 }
 
-impl Takes {
+impl ValueType {
     /// Validates a value.
     ///
     /// # Errors
     /// The value is invalid. The message describes the expected form.
     pub fn check(self, value: &str) -> Result<(), String> {
-        let is = |holds: bool, what: &str| match holds {
+        let ensure = |valid: bool, what: &str| match valid {
             true => Ok(()),
             false => Err(format!("{value:?} is not {what}")),
         };
         match self {
             Self::Text => Ok(()),
-            Self::Flag => is(flag(value).is_some(), "true or false"),
-            Self::Count => is(value.parse::<u32>().is_ok(), "a non-negative integer"),
+            Self::Flag => ensure(flag(value).is_some(), "true or false"),
+            Self::Count => ensure(value.parse::<u32>().is_ok(), "a non-negative integer"),
             Self::Duration => parse_duration(value).map(drop),
-            Self::Quantity => is(is_quantity(value), "a quantity such as 250m or 64Mi"),
-            Self::Share => {
-                let share = value.parse::<f64>();
-                let fits = share.is_ok_and(|share| share > 0.0 && share <= 1.0);
-                is(fits, "a fraction such as 0.9")
+            Self::Quantity => ensure(is_quantity(value), "a quantity such as 250m or 64Mi"),
+            Self::Fraction => {
+                let fraction = value.parse::<f64>();
+                let fits = fraction.is_ok_and(|fraction| fraction > 0.0 && fraction <= 1.0);
+                ensure(fits, "a fraction such as 0.9")
             }
-            Self::OneOf(words) => is(
+            Self::OneOf(words) => ensure(
                 words.contains(&value),
                 &format!("one of {}", words.join(", ")),
             ),

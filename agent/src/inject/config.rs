@@ -7,19 +7,22 @@ use super::annotation::Annotation;
 use super::pod::{HOME, Role};
 use super::secrets::{self, SecretFile};
 use super::table;
-use super::values::{Annotations, Refusal};
+use super::values::{AnnotationError, Annotations};
 
 /// Returns the configuration for the sidecar, or for the init container, which exits once all files
 /// are written.
-pub(super) fn write(
+pub(super) fn generate(
     annotations: &Annotations<'_>,
     files: &[SecretFile<'_>],
     token: Option<&AccountToken>,
     role: Role,
-) -> Result<Value, Refusal> {
+) -> Result<Value, AnnotationError> {
     let mut sinks = vec![format!("{HOME}/.vault-token")];
     if annotations.flag(&table::INJECT_TOKEN) {
-        sinks.push(format!("{}/token", secrets::folder(annotations, None)?));
+        sinks.push(format!(
+            "{}/token",
+            secrets::volume_path(annotations, None)?
+        ));
     }
     let sinks = sinks.into_iter();
     let sinks = sinks.map(|path| json!({ "type": "file", "config": { "path": path } }));
@@ -39,7 +42,7 @@ pub(super) fn write(
     if role == Role::Sidecar && (cache || quit) {
         let port = annotations.count(&table::CACHE_PORT);
         if !(1..=u32::from(u16::MAX)).contains(&port) {
-            return Err(annotations.refuse(
+            return Err(annotations.error(
                 &table::CACHE_PORT,
                 None,
                 format!("{port} is not a valid port"),
@@ -60,14 +63,14 @@ pub(super) fn write(
 }
 
 /// Returns the `vault` stanza.
-fn cluster(annotations: &Annotations<'_>) -> Result<Value, Refusal> {
-    let address = annotations.some(&table::SERVICE).ok_or_else(|| {
+fn cluster(annotations: &Annotations<'_>) -> Result<Value, AnnotationError> {
+    let address = annotations.non_empty(&table::SERVICE).ok_or_else(|| {
         let problem = "is required unless the injector sets -vault-address";
-        annotations.refuse(&table::SERVICE, None, problem)
+        annotations.error(&table::SERVICE, None, problem)
     })?;
     let mut cluster = Map::from_iter([("address".to_owned(), address.into())]);
     for (key, annotation) in TLS {
-        if let Some(value) = annotations.some(annotation) {
+        if let Some(value) = annotations.non_empty(annotation) {
             cluster.insert(key.to_owned(), value.into());
         }
     }
@@ -83,35 +86,38 @@ const TLS: [(&str, &Annotation); 5] = [
 ];
 
 /// The auth method that uses a service account token.
-pub(super) const BY_TOKEN: &str = "kubernetes";
+pub(super) const KUBERNETES_AUTH: &str = "kubernetes";
 
 /// Returns the `method` stanza.
-fn method(annotations: &Annotations<'_>, token: Option<&AccountToken>) -> Result<Value, Refusal> {
+fn method(
+    annotations: &Annotations<'_>,
+    token: Option<&AccountToken>,
+) -> Result<Value, AnnotationError> {
     let mut config = Map::new();
     let kind = annotations.text(&table::AUTH_TYPE);
-    if let Some(token) = token.filter(|_| kind == BY_TOKEN) {
+    if let Some(token) = token.filter(|_| kind == KUBERNETES_AUTH) {
         config.insert("token_path".to_owned(), token.path().into());
     }
     for (key, value) in annotations.named(&table::AUTH_CONFIG) {
         config.insert(key.replace('-', "_"), value.into());
     }
-    if let Some(role) = annotations.some(&table::ROLE) {
+    if let Some(role) = annotations.non_empty(&table::ROLE) {
         config.insert("role".to_owned(), role.into());
     }
-    if kind == BY_TOKEN && !config.contains_key("role") {
+    if kind == KUBERNETES_AUTH && !config.contains_key("role") {
         let problem = "is required for the kubernetes auth method";
-        return Err(annotations.refuse(&table::ROLE, None, problem));
+        return Err(annotations.error(&table::ROLE, None, problem));
     }
     let mut method = json!({
         "type": kind,
-        "mount_path": annotations.chosen(&table::AUTH_PATH).map_or(format!("auth/{kind}"), str::to_owned),
+        "mount_path": annotations.configured(&table::AUTH_PATH).map_or(format!("auth/{kind}"), str::to_owned),
         "config": config,
     });
     for (key, annotation) in [
         ("min_backoff", &table::AUTH_MIN_BACKOFF),
         ("max_backoff", &table::AUTH_MAX_BACKOFF),
     ] {
-        if let Some(value) = annotations.chosen(annotation) {
+        if let Some(value) = annotations.configured(annotation) {
             method[key] = value.into();
         }
     }
@@ -125,12 +131,12 @@ fn method(annotations: &Annotations<'_>, token: Option<&AccountToken>) -> Result
 fn template_config(annotations: &Annotations<'_>) -> Value {
     let exit = annotations.flag(&table::EXIT_ON_RETRY_FAILURE);
     let mut config = json!({ "exit_on_retry_failure": exit });
-    if let Some(interval) = annotations.chosen(&table::RENDER_INTERVAL) {
+    if let Some(interval) = annotations.configured(&table::RENDER_INTERVAL) {
         config["static_secret_render_interval"] = interval.into();
     }
-    let threshold = annotations.chosen(&table::LEASE_THRESHOLD);
-    if let Some(part) = threshold.and_then(|part| part.parse::<f64>().ok()) {
-        config["lease_renewal_threshold"] = part.into();
+    let threshold = annotations.configured(&table::LEASE_THRESHOLD);
+    if let Some(fraction) = threshold.and_then(|fraction| fraction.parse::<f64>().ok()) {
+        config["lease_renewal_threshold"] = fraction.into();
     }
     config
 }

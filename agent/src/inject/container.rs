@@ -9,35 +9,37 @@ use super::account::AccountToken;
 use super::annotation::Annotation;
 use super::pod::{HOME, Role, list};
 use super::secrets::SecretFile;
-use super::values::{Annotations, Refusal};
+use super::values::{AnnotationError, Annotations};
 use super::{config, table};
 use crate::limits::{CONTAINER_PATCH_DEPTH_MAX, CONTAINER_PATCH_STEPS_MAX};
 
 /// Annotations that add a volume, with the volume's name and mount path.
-const NAMED: [(&Annotation, &str, &str); 3] = [
+const ANNOTATED_VOLUMES: [(&Annotation, &str, &str); 3] = [
     (&table::CONFIG_MAP, "vault-config", "/vault/configs"),
     (&table::EXTRA_SECRET, "extra-secrets", "/vault/custom"),
     (&table::TLS_SECRET, "vault-tls-secrets", "/vault/tls"),
 ];
 /// Environment variables of IAM roles for service accounts. `AWS_TOKEN_DIR` identifies the token's
 /// mount.
-const AWS: [&str; 4] = [
+const AWS_VARIABLES: [&str; 4] = [
     "AWS_ROLE_ARN",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AWS_DEFAULT_REGION",
     "AWS_REGION",
 ];
-const AWS_FOLDER: &str = "eks.amazonaws.com";
+const AWS_TOKEN_DIR: &str = "eks.amazonaws.com";
 
 /// Returns the volumes that annotations add.
 pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
-    let named = NAMED.iter().filter_map(|(annotation, name, _)| {
-        let source = annotations.some(annotation)?;
-        Some(match annotation.name == table::CONFIG_MAP.name {
-            true => json!({ "name": name, "configMap": { "name": source } }),
-            false => json!({ "name": name, "secret": { "secretName": source } }),
-        })
-    });
+    let named = ANNOTATED_VOLUMES
+        .iter()
+        .filter_map(|(annotation, name, _)| {
+            let source = annotations.non_empty(annotation)?;
+            Some(match annotation.name == table::CONFIG_MAP.name {
+                true => json!({ "name": name, "configMap": { "name": source } }),
+                false => json!({ "name": name, "secret": { "secretName": source } }),
+            })
+        });
     named.collect()
 }
 
@@ -49,36 +51,36 @@ pub(super) fn agent(
     secret_mounts: &[Value],
     token: Option<&AccountToken>,
     role: Role,
-) -> Result<Value, Refusal> {
-    let image = annotations.some(&table::IMAGE).ok_or_else(|| {
+) -> Result<Value, AnnotationError> {
+    let image = annotations.non_empty(&table::IMAGE).ok_or_else(|| {
         let problem = "is required unless the injector sets -vault-image; it must be an image that \
              runs `tenure`";
-        annotations.refuse(&table::IMAGE, None, problem)
+        annotations.error(&table::IMAGE, None, problem)
     })?;
     let mut mounts = vec![json!({ "name": role.home(), "mountPath": HOME })];
     mounts.extend(token.map(|token| token.mount.clone()));
     mounts.extend_from_slice(secret_mounts);
-    for (annotation, name, folder) in NAMED {
-        if annotations.some(annotation).is_some() {
-            mounts.push(json!({ "name": name, "mountPath": folder, "readOnly": true }));
+    for (annotation, name, dir) in ANNOTATED_VOLUMES {
+        if annotations.non_empty(annotation).is_some() {
+            mounts.push(json!({ "name": name, "mountPath": dir, "readOnly": true }));
         }
     }
-    copied(pod, annotations, &mut mounts)?;
+    copy_volume_mounts(pod, annotations, &mut mounts)?;
 
     let mut environment = environment(annotations);
     let mut arguments = vec!["agent".to_owned()];
-    if annotations.some(&table::CONFIG_MAP).is_some() {
+    if annotations.non_empty(&table::CONFIG_MAP).is_some() {
         let file = match role {
             Role::Init => "config-init.hcl",
             Role::Sidecar => "config.hcl",
         };
         arguments.push(format!("-config=/vault/configs/{file}"));
     } else {
-        let config = config::write(annotations, files, token, role)?.to_string();
+        let config = config::generate(annotations, files, token, role)?.to_string();
         environment.push(json!({ "name": "VAULT_CONFIG", "value": STANDARD.encode(config) }));
     }
     if annotations.text(&table::AUTH_TYPE) == "aws" {
-        aws(pod, &mut environment, &mut mounts);
+        copy_aws_settings(pod, &mut environment, &mut mounts);
     }
 
     let mut container = json!({
@@ -90,28 +92,28 @@ pub(super) fn agent(
         "volumeMounts": mounts,
     });
     if annotations.flag(&table::SET_SECURITY_CONTEXT) {
-        container["securityContext"] = security(pod, annotations)?;
+        container["securityContext"] = security_context(pod, annotations)?;
     }
     if role == Role::Sidecar && annotations.flag(&table::REVOKE_ON_SHUTDOWN) {
         let after = format!("-after={}s", annotations.count(&table::REVOKE_GRACE));
         let command = ["/usr/local/bin/tenure", "token", "revoke", "-self", &after];
         container["lifecycle"] = json!({ "preStop": { "exec": { "command": command } } });
     }
-    patched(container, annotations, role)
+    apply_json_patch(container, annotations, role)
 }
 
 /// Returns the container's environment. It also configures the CLI under `kubectl exec`.
 fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
-    let of_pod = [
+    let from_pod = [
         ("NAMESPACE", "metadata.namespace"),
         ("HOST_IP", "status.hostIP"),
         ("POD_IP", "status.podIP"),
     ];
-    let of_pod = of_pod.map(
+    let from_pod = from_pod.map(
         |(name, path)| json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": path } } }),
     );
     let home = json!({ "name": "HOME", "value": HOME });
-    let told = [
+    let from_annotations = [
         ("VAULT_LOG_LEVEL", &table::LOG_LEVEL),
         ("VAULT_LOG_FORMAT", &table::LOG_FORMAT),
         ("VAULT_ADDR", &table::SERVICE),
@@ -121,38 +123,40 @@ fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
         ("VAULT_CLIENT_KEY", &table::CLIENT_KEY),
         ("VAULT_TLS_SERVER_NAME", &table::TLS_SERVER_NAME),
     ];
-    let told = told.into_iter().filter_map(|(name, annotation)| {
-        Some(json!({ "name": name, "value": annotations.some(annotation)? }))
-    });
-    let authority = annotations.some(&table::CA_PEM).map(|text| {
+    let from_annotations = from_annotations
+        .into_iter()
+        .filter_map(|(name, annotation)| {
+            Some(json!({ "name": name, "value": annotations.non_empty(annotation)? }))
+        });
+    let ca_certificate = annotations.non_empty(&table::CA_PEM).map(|text| {
         let decoded = STANDARD.decode(text.trim()).ok();
         let pem = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
         json!({ "name": "VAULT_CACERT_BYTES", "value": pem.as_deref().unwrap_or(text) })
     });
-    let own = of_pod.into_iter().chain([home]);
-    own.chain(told).chain(authority).collect()
+    let own = from_pod.into_iter().chain([home]);
+    own.chain(from_annotations).chain(ca_certificate).collect()
 }
 
 /// Copies another container's volume mounts, except its service account token.
-fn copied(
+fn copy_volume_mounts(
     pod: &Value,
     annotations: &Annotations<'_>,
     mounts: &mut Vec<Value>,
-) -> Result<(), Refusal> {
-    let Some(name) = annotations.some(&table::COPY_VOLUME_MOUNTS) else {
+) -> Result<(), AnnotationError> {
+    let Some(name) = annotations.non_empty(&table::COPY_VOLUME_MOUNTS) else {
         return Ok(());
     };
     let mut all = list(pod, "containers")
         .iter()
         .chain(list(pod, "initContainers"));
-    let Some(other) = all.find(|one| one["name"] == name) else {
+    let Some(other) = all.find(|item| item["name"] == name) else {
         let problem = format!("the pod has no container {name:?}");
-        return Err(annotations.refuse(&table::COPY_VOLUME_MOUNTS, None, problem));
+        return Err(annotations.error(&table::COPY_VOLUME_MOUNTS, None, problem));
     };
     for mount in other["volumeMounts"].as_array().into_iter().flatten() {
         let path = mount["mountPath"].as_str().unwrap_or_default();
-        let is_there = mounts.iter().any(|own| own["mountPath"] == path);
-        if !path.to_lowercase().contains("serviceaccount") && !is_there {
+        let is_mounted = mounts.iter().any(|own| own["mountPath"] == path);
+        if !path.to_lowercase().contains("serviceaccount") && !is_mounted {
             mounts.push(mount.clone());
         }
     }
@@ -160,17 +164,17 @@ fn copied(
 }
 
 /// Copies the pod's settings for IAM roles for service accounts, which the AWS login uses.
-fn aws(pod: &Value, environment: &mut Vec<Value>, mounts: &mut Vec<Value>) {
+fn copy_aws_settings(pod: &Value, environment: &mut Vec<Value>, mounts: &mut Vec<Value>) {
     let each = |name: &'static str| {
         let containers = list(pod, "containers").iter();
-        containers.flat_map(move |one| one[name].as_array().into_iter().flatten())
+        containers.flat_map(move |item| item[name].as_array().into_iter().flatten())
     };
-    for name in AWS {
-        environment.extend(each("env").find(|one| one["name"] == name).cloned());
+    for name in AWS_VARIABLES {
+        environment.extend(each("env").find(|item| item["name"] == name).cloned());
     }
     let is_aws = |mount: &&Value| {
         let path = mount["mountPath"].as_str();
-        path.is_some_and(|path| path.contains(AWS_FOLDER))
+        path.is_some_and(|path| path.contains(AWS_TOKEN_DIR))
     };
     if let Some(own) = each("volumeMounts").find(is_aws)
         && !mounts.contains(own)
@@ -180,19 +184,22 @@ fn aws(pod: &Value, environment: &mut Vec<Value>, mounts: &mut Vec<Value>) {
 }
 
 fn resources(annotations: &Annotations<'_>) -> Value {
-    let of = |all: [(&str, &Annotation); 3]| -> Value {
+    let quantities = |all: [(&str, &Annotation); 3]| -> Value {
         let chosen = all.into_iter().filter_map(|(name, annotation)| {
-            Some((name.to_owned(), Value::from(annotations.some(annotation)?)))
+            Some((
+                name.to_owned(),
+                Value::from(annotations.non_empty(annotation)?),
+            ))
         });
         Value::Object(chosen.collect())
     };
     json!({
-        "requests": of([
+        "requests": quantities([
             ("cpu", &table::REQUESTS_CPU),
             ("memory", &table::REQUESTS_MEM),
             ("ephemeral-storage", &table::REQUESTS_EPHEMERAL),
         ]),
-        "limits": of([
+        "limits": quantities([
             ("cpu", &table::LIMITS_CPU),
             ("memory", &table::LIMITS_MEM),
             ("ephemeral-storage", &table::LIMITS_EPHEMERAL),
@@ -201,15 +208,17 @@ fn resources(annotations: &Annotations<'_>) -> Value {
 }
 
 /// Returns a security context that meets the "restricted" Pod Security Standard.
-fn security(pod: &Value, annotations: &Annotations<'_>) -> Result<Value, Refusal> {
+fn security_context(pod: &Value, annotations: &Annotations<'_>) -> Result<Value, AnnotationError> {
     let mut user = u64::from(annotations.count(&table::RUN_AS_USER));
     if annotations.flag(&table::RUN_AS_SAME_USER) {
-        let of = |context: &Value| context["securityContext"]["runAsUser"].as_u64();
+        let run_as_user = |context: &Value| context["securityContext"]["runAsUser"].as_u64();
         let first = list(pod, "containers").first();
-        let same = first.and_then(of).or_else(|| of(&pod["spec"]));
+        let same = first
+            .and_then(run_as_user)
+            .or_else(|| run_as_user(&pod["spec"]));
         user = same.filter(|user| *user != 0).ok_or_else(|| {
             let problem = "requires the pod's first container to have a non-root runAsUser";
-            annotations.refuse(&table::RUN_AS_SAME_USER, None, problem)
+            annotations.error(&table::RUN_AS_SAME_USER, None, problem)
         })?;
     }
     Ok(json!({
@@ -225,21 +234,21 @@ fn security(pod: &Value, annotations: &Annotations<'_>) -> Result<Value, Refusal
 
 /// Applies the pod's JSON patch to the container. `copy` and `move` are rejected and path depth is
 /// limited, because otherwise a short patch could produce a huge container.
-fn patched(
+fn apply_json_patch(
     mut container: Value,
     annotations: &Annotations<'_>,
     role: Role,
-) -> Result<Value, Refusal> {
+) -> Result<Value, AnnotationError> {
     let annotation = match role {
         Role::Init => &table::INIT_JSON_PATCH,
         Role::Sidecar => &table::JSON_PATCH,
     };
-    let Some(text) = annotations.some(annotation) else {
+    let Some(text) = annotations.non_empty(annotation) else {
         return Ok(container);
     };
-    let refuse = |problem: String| annotations.refuse(annotation, None, problem);
+    let reject = |problem: String| annotations.error(annotation, None, problem);
     let patch: Patch = serde_json::from_str(text)
-        .map_err(|error| refuse(format!("is not a valid JSON patch: {error}")))?;
+        .map_err(|error| reject(format!("is not a valid JSON patch: {error}")))?;
     let is_bounded = |step: &PatchOperation| match step {
         PatchOperation::Copy(_) | PatchOperation::Move(_) => false,
         _ => step.path().count() <= CONTAINER_PATCH_DEPTH_MAX,
@@ -250,8 +259,8 @@ fn patched(
              replace, remove or test, with paths of at most {CONTAINER_PATCH_DEPTH_MAX} \
              segments"
         );
-        return Err(refuse(problem));
+        return Err(reject(problem));
     }
-    json_patch::patch(&mut container, &patch).map_err(|error| refuse(error.to_string()))?;
+    json_patch::patch(&mut container, &patch).map_err(|error| reject(error.to_string()))?;
     Ok(container)
 }

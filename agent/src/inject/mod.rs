@@ -26,7 +26,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use self::values::{Annotations, Defaults, Refusal};
+use self::values::{AnnotationError, Annotations, Defaults};
 use crate::limits::{WARNING_CHARS_MAX, WARNINGS_MAX};
 
 pub use server::{InjectorError, InjectorOptions, serve};
@@ -35,7 +35,7 @@ pub use server::{InjectorError, InjectorOptions, serve};
 const API_VERSION: &str = "admission.k8s.io/v1";
 /// Kubernetes system namespaces. The whole cluster depends on their pods, so they never get an
 /// agent.
-const SYSTEM: [&str; 2] = ["kube-system", "kube-public"];
+const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", "kube-public"];
 
 /// The fields of an `AdmissionReview` that the webhook uses.
 #[derive(Debug, Deserialize)]
@@ -110,7 +110,7 @@ fn patch(
     request: &Request,
     defaults: &Defaults,
     warnings: &mut Vec<String>,
-) -> Result<Option<String>, Refusal> {
+) -> Result<Option<String>, AnnotationError> {
     let is_pod = request.kind.group.is_empty() && request.kind.kind == "Pod";
     // The containers of an existing pod are immutable.
     if !is_pod || request.operation != "CREATE" {
@@ -119,16 +119,16 @@ fn patch(
     let pod = &request.object;
     let none = Map::new();
     let annotations = pod["metadata"]["annotations"].as_object().unwrap_or(&none);
-    if !values::asks(annotations)? {
+    if !values::requests_injection(annotations)? {
         return Ok(None);
     }
     let annotations = Annotations::read(annotations, defaults, warnings)?;
-    if SYSTEM.contains(&request.namespace.as_str()) {
+    if SYSTEM_NAMESPACES.contains(&request.namespace.as_str()) {
         let problem = format!(
             "injection is not allowed in namespace {}",
             request.namespace
         );
-        return Err(annotations.refuse(&table::INJECT, None, problem));
+        return Err(annotations.error(&table::INJECT, None, problem));
     }
     let changed = pod::inject(pod, &annotations, warnings)?;
     Ok(Some(json_patch::diff(pod, &changed).to_string()))

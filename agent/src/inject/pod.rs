@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::annotation::PREFIXES;
 use super::secrets::{self, SecretFile};
-use super::values::{Annotations, Refusal};
+use super::values::{AnnotationError, Annotations};
 use super::{account, container, table};
 
 /// The agent's in-memory home directory, which holds its token and PID file.
@@ -61,15 +61,15 @@ pub(super) fn inject(
     pod: &Value,
     annotations: &Annotations<'_>,
     warnings: &mut Vec<String>,
-) -> Result<Value, Refusal> {
+) -> Result<Value, AnnotationError> {
     if !is_pod(pod) {
-        return Err(annotations.refuse(&table::INJECT, None, "the object is not a valid pod"));
+        return Err(annotations.error(&table::INJECT, None, "the object is not a valid pod"));
     }
     let files = secrets::read(annotations, warnings)?;
     let roles = roles(annotations)?;
     let account = account::find(pod, annotations)?;
     let secret_mounts = secret_mounts(annotations, &files)?;
-    let mut changed = pod.clone();
+    let mut patched = pod.clone();
 
     let mut volumes: Vec<Value> = roles.iter().map(|role| in_memory(role.home())).collect();
     volumes.extend(secret_mounts.iter().map(|mount| {
@@ -81,24 +81,24 @@ pub(super) fn inject(
     for volume in &volumes {
         if list(pod, "volumes")
             .iter()
-            .any(|one| one["name"] == volume["name"])
+            .any(|item| item["name"] == volume["name"])
         {
             let problem = format!("the pod already has a volume named {}", volume["name"]);
-            return Err(annotations.refuse(&table::INJECT, None, problem));
+            return Err(annotations.error(&table::INJECT, None, problem));
         }
     }
-    append(&mut changed, "volumes", volumes);
+    append(&mut patched, "volumes", volumes);
 
-    let seeing = seeing(pod, annotations)?;
-    for (kind, sees) in [("containers", Some(&seeing)), ("initContainers", None)] {
-        let containers = changed["spec"].get_mut(kind).and_then(Value::as_array_mut);
+    let seeing = target_containers(pod, annotations)?;
+    for (kind, targets) in [("containers", Some(&seeing)), ("initContainers", None)] {
+        let containers = patched["spec"].get_mut(kind).and_then(Value::as_array_mut);
         let Some(containers) = containers else {
             continue;
         };
-        for one in containers {
-            let name = one["name"].as_str().unwrap_or_default();
-            if sees.is_none_or(|sees| sees.iter().any(|seeing| seeing == name)) {
-                mount(one, &secret_mounts, annotations)?;
+        for item in containers {
+            let name = item["name"].as_str().unwrap_or_default();
+            if targets.is_none_or(|targets| targets.iter().any(|seeing| seeing == name)) {
+                mount(item, &secret_mounts, annotations)?;
             }
         }
     }
@@ -113,19 +113,19 @@ pub(super) fn inject(
             role,
         )?;
         match role {
-            Role::Sidecar => append(&mut changed, "containers", vec![agent]),
+            Role::Sidecar => append(&mut patched, "containers", vec![agent]),
             Role::Init if annotations.flag(&table::INIT_FIRST) => {
                 let mut all = vec![agent];
-                all.extend_from_slice(list(&changed, "initContainers"));
-                changed["spec"]["initContainers"] = all.into();
+                all.extend_from_slice(list(&patched, "initContainers"));
+                patched["spec"]["initContainers"] = all.into();
             }
-            Role::Init => append(&mut changed, "initContainers", vec![agent]),
+            Role::Init => append(&mut patched, "initContainers", vec![agent]),
         }
     }
-    share_processes(&mut changed, annotations)?;
-    changed["metadata"]["annotations"][format!("{}{}", PREFIXES[0], table::STATUS.name)] =
+    share_processes(&mut patched, annotations)?;
+    patched["metadata"]["annotations"][format!("{}{}", PREFIXES[0], table::STATUS.name)] =
         "injected".into();
-    Ok(changed)
+    Ok(patched)
 }
 
 fn append(pod: &mut Value, name: &str, values: Vec<Value>) {
@@ -139,7 +139,7 @@ fn in_memory(name: &str) -> Value {
 }
 
 /// Returns the agent containers to add.
-fn roles(annotations: &Annotations<'_>) -> Result<Vec<Role>, Refusal> {
+fn roles(annotations: &Annotations<'_>) -> Result<Vec<Role>, AnnotationError> {
     let only = annotations.flag(&table::PRE_POPULATE_ONLY);
     match (annotations.flag(&table::PRE_POPULATE), only) {
         (true, true) => Ok(vec![Role::Init]),
@@ -147,7 +147,7 @@ fn roles(annotations: &Annotations<'_>) -> Result<Vec<Role>, Refusal> {
         (false, false) => Ok(vec![Role::Sidecar]),
         (false, true) => {
             let problem = "cannot be true when agent-pre-populate is false";
-            Err(annotations.refuse(&table::PRE_POPULATE_ONLY, None, problem))
+            Err(annotations.error(&table::PRE_POPULATE_ONLY, None, problem))
         }
     }
 }
@@ -156,29 +156,34 @@ fn roles(annotations: &Annotations<'_>) -> Result<Vec<Role>, Refusal> {
 fn secret_mounts(
     annotations: &Annotations<'_>,
     files: &[SecretFile<'_>],
-) -> Result<Vec<Value>, Refusal> {
-    let usual = secrets::folder(annotations, None)?;
-    let mut folders = vec![usual];
+) -> Result<Vec<Value>, AnnotationError> {
+    let default_dir = secrets::volume_path(annotations, None)?;
+    let mut dirs = vec![default_dir];
     for file in files {
-        if !folders.contains(&file.folder) {
-            folders.push(file.folder);
+        if !dirs.contains(&file.dir) {
+            dirs.push(file.dir);
         }
     }
-    let named = folders.iter().enumerate().map(|(index, folder)| {
+    let named = dirs.iter().enumerate().map(|(index, dir)| {
         let name = match index {
             0 => "vault-secrets".to_owned(),
             _ => format!("vault-secrets-custom-{}", index - 1),
         };
-        json!({ "name": name, "mountPath": folder })
+        json!({ "name": name, "mountPath": dir })
     });
     Ok(named.collect())
 }
 
 /// Returns the names of the containers that mount the secrets.
-fn seeing(pod: &Value, annotations: &Annotations<'_>) -> Result<Vec<String>, Refusal> {
+fn target_containers(
+    pod: &Value,
+    annotations: &Annotations<'_>,
+) -> Result<Vec<String>, AnnotationError> {
     let containers = list(pod, "containers").iter();
-    let all: Vec<&str> = containers.filter_map(|one| one["name"].as_str()).collect();
-    let Some(chosen) = annotations.chosen(&table::INJECT_CONTAINERS) else {
+    let all: Vec<&str> = containers
+        .filter_map(|item| item["name"].as_str())
+        .collect();
+    let Some(chosen) = annotations.configured(&table::INJECT_CONTAINERS) else {
         return Ok(all.into_iter().map(str::to_owned).collect());
     };
     let chosen = chosen.split(',').map(str::trim);
@@ -187,14 +192,18 @@ fn seeing(pod: &Value, annotations: &Annotations<'_>) -> Result<Vec<String>, Ref
         None => Ok(chosen.into_iter().map(str::to_owned).collect()),
         Some(unknown) => {
             let problem = format!("the pod has no container {unknown:?}");
-            Err(annotations.refuse(&table::INJECT_CONTAINERS, None, problem))
+            Err(annotations.error(&table::INJECT_CONTAINERS, None, problem))
         }
     }
 }
 
 /// Adds the secret mounts to a container.
-fn mount(one: &mut Value, mounts: &[Value], annotations: &Annotations<'_>) -> Result<(), Refusal> {
-    let mut all = one["volumeMounts"].as_array().cloned().unwrap_or_default();
+fn mount(
+    item: &mut Value,
+    mounts: &[Value],
+    annotations: &Annotations<'_>,
+) -> Result<(), AnnotationError> {
+    let mut all = item["volumeMounts"].as_array().cloned().unwrap_or_default();
     for mount in mounts {
         if all
             .iter()
@@ -202,25 +211,25 @@ fn mount(one: &mut Value, mounts: &[Value], annotations: &Annotations<'_>) -> Re
         {
             let problem = format!(
                 "container {} already has a volume mounted at {}",
-                one["name"], mount["mountPath"]
+                item["name"], mount["mountPath"]
             );
-            return Err(annotations.refuse(&table::SECRET_VOLUME_PATH, None, problem));
+            return Err(annotations.error(&table::SECRET_VOLUME_PATH, None, problem));
         }
         all.push(mount.clone());
     }
-    one["volumeMounts"] = all.into();
+    item["volumeMounts"] = all.into();
     Ok(())
 }
 
-fn share_processes(pod: &mut Value, annotations: &Annotations<'_>) -> Result<(), Refusal> {
-    if annotations.some(&table::SHARE_PROCESSES).is_none() {
+fn share_processes(pod: &mut Value, annotations: &Annotations<'_>) -> Result<(), AnnotationError> {
+    if annotations.non_empty(&table::SHARE_PROCESSES).is_none() {
         return Ok(());
     }
     let share = annotations.flag(&table::SHARE_PROCESSES);
     let own = &mut pod["spec"]["shareProcessNamespace"];
     if share && *own == false {
         let problem = "conflicts with shareProcessNamespace: false in the pod spec";
-        return Err(annotations.refuse(&table::SHARE_PROCESSES, None, problem));
+        return Err(annotations.error(&table::SHARE_PROCESSES, None, problem));
     }
     *own = share.into();
     Ok(())

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::table;
-use super::values::{Annotations, Refusal};
+use super::values::{AnnotationError, Annotations};
 
 /// The highest valid file mode.
 const MODE_MAX: u32 = 0o777;
@@ -16,7 +16,7 @@ pub(super) struct SecretFile<'a> {
     /// The suffix of its annotations.
     name: &'a str,
     /// The mounted directory that contains it.
-    pub folder: &'a str,
+    pub dir: &'a str,
     /// Its full path.
     path: String,
 }
@@ -25,7 +25,7 @@ pub(super) struct SecretFile<'a> {
 pub(super) fn read<'a>(
     annotations: &'a Annotations<'a>,
     warnings: &mut Vec<String>,
-) -> Result<Vec<SecretFile<'a>>, Refusal> {
+) -> Result<Vec<SecretFile<'a>>, AnnotationError> {
     let sources = [table::SECRET, table::TEMPLATE, table::TEMPLATE_FILE];
     let mut names = BTreeMap::new();
     for source in &sources {
@@ -33,7 +33,7 @@ pub(super) fn read<'a>(
             names.entry(name).or_insert(source);
         }
     }
-    for (annotation, name) in annotations.of_secrets() {
+    for (annotation, name) in annotations.secret_annotations() {
         if !names.contains_key(name) {
             warnings.push(format!(
                 "annotation {annotation} is ignored: there is no matching \
@@ -49,7 +49,7 @@ pub(super) fn read<'a>(
                 "writes to {}, which secret {} also uses",
                 file.path, other.name
             );
-            return Err(annotations.refuse(source, Some(name), problem));
+            return Err(annotations.error(source, Some(name), problem));
         }
         files.push(file);
     }
@@ -57,37 +57,39 @@ pub(super) fn read<'a>(
 }
 
 impl<'a> SecretFile<'a> {
-    fn read(annotations: &'a Annotations<'a>, name: &'a str) -> Result<Self, Refusal> {
-        let folder = folder(annotations, Some(name))?;
-        let usual = match annotations.flag_of(&table::PRESERVE_SECRET_CASE, name) {
+    fn read(annotations: &'a Annotations<'a>, name: &'a str) -> Result<Self, AnnotationError> {
+        let dir = volume_path(annotations, Some(name))?;
+        let default_name = match annotations.flag_for_secret(&table::PRESERVE_SECRET_CASE, name) {
             true => name.to_owned(),
             false => name.to_lowercase(),
         };
-        let file = annotations.own(&table::FILE, Some(name)).unwrap_or(&usual);
+        let file = annotations
+            .pod_value(&table::FILE, Some(name))
+            .unwrap_or(&default_name);
         let mut parts = file.split('/');
         if parts.any(|part| part == "..") {
-            let problem = format!("{file:?} escapes {folder}");
-            return Err(annotations.refuse(&table::FILE, Some(name), problem));
+            let problem = format!("{file:?} escapes {dir}");
+            return Err(annotations.error(&table::FILE, Some(name), problem));
         }
-        if let Some(mode) = annotations.own(&table::PERMS, Some(name)) {
+        if let Some(mode) = annotations.pod_value(&table::PERMS, Some(name)) {
             let number = u32::from_str_radix(mode, 8);
             if number.is_err() || number.is_ok_and(|number| number > MODE_MAX) {
                 let problem = format!("{mode:?} is not a valid file mode; use octal, such as 0400");
-                return Err(annotations.refuse(&table::PERMS, Some(name), problem));
+                return Err(annotations.error(&table::PERMS, Some(name), problem));
             }
         }
         Ok(Self {
             name,
-            folder,
-            path: format!("{folder}/{}", file.trim_start_matches('/')),
+            dir,
+            path: format!("{dir}/{}", file.trim_start_matches('/')),
         })
     }
 
     /// Returns the file's `template` stanza.
     pub(super) fn template(&self, annotations: &Annotations<'_>) -> Value {
-        let own = |annotation| annotations.own(annotation, Some(self.name));
+        let own = |annotation| annotations.pod_value(annotation, Some(self.name));
         let mut template = json!({ "destination": self.path, "create_dest_dirs": true });
-        let is_own = match (own(&table::TEMPLATE), own(&table::TEMPLATE_FILE)) {
+        let is_custom = match (own(&table::TEMPLATE), own(&table::TEMPLATE_FILE)) {
             (Some(text), _) => {
                 template["contents"] = text.into();
                 true
@@ -98,21 +100,21 @@ impl<'a> SecretFile<'a> {
             }
             (None, None) => {
                 let path = own(&table::SECRET).unwrap_or_default();
-                template["contents"] = usual(annotations, path).into();
+                template["contents"] = default_template(annotations, path).into();
                 false
             }
         };
-        for (key, annotation, counts) in [
-            ("left_delimiter", &table::LEFT_DELIMITER, is_own),
-            ("right_delimiter", &table::RIGHT_DELIMITER, is_own),
+        for (key, annotation, applies) in [
+            ("left_delimiter", &table::LEFT_DELIMITER, is_custom),
+            ("right_delimiter", &table::RIGHT_DELIMITER, is_custom),
             ("command", &table::COMMAND, true),
             ("perms", &table::PERMS, true),
         ] {
-            if let Some(value) = own(annotation).filter(|_| counts) {
+            if let Some(value) = own(annotation).filter(|_| applies) {
                 template[key] = value.into();
             }
         }
-        if annotations.flag_of(&table::ERROR_ON_MISSING_KEY, self.name) {
+        if annotations.flag_for_secret(&table::ERROR_ON_MISSING_KEY, self.name) {
             template["error_on_missing_key"] = true.into();
         }
         template
@@ -120,30 +122,30 @@ impl<'a> SecretFile<'a> {
 }
 
 /// Returns the directory of the named secret, or the default directory.
-pub(super) fn folder<'a>(
+pub(super) fn volume_path<'a>(
     annotations: &'a Annotations<'a>,
     name: Option<&str>,
-) -> Result<&'a str, Refusal> {
+) -> Result<&'a str, AnnotationError> {
     let annotation = &table::SECRET_VOLUME_PATH;
-    let own = name.and_then(|name| annotations.own(annotation, Some(name)));
-    let (folder, name) = match own {
-        Some(folder) => (folder, name),
+    let own = name.and_then(|name| annotations.pod_value(annotation, Some(name)));
+    let (dir, name) = match own {
+        Some(dir) => (dir, name),
         None => (annotations.text(annotation), None),
     };
-    let trimmed = folder.trim_end_matches('/');
-    let is_good = trimmed.len() > 1 && trimmed.starts_with('/') && !trimmed.contains([':', ',']);
-    match is_good {
+    let trimmed = dir.trim_end_matches('/');
+    let is_valid = trimmed.len() > 1 && trimmed.starts_with('/') && !trimmed.contains([':', ',']);
+    match is_valid {
         true => Ok(trimmed),
         false => {
             let problem =
-                format!("{folder:?} is not a valid absolute directory, such as /vault/secrets");
-            Err(annotations.refuse(annotation, name, problem))
+                format!("{dir:?} is not a valid absolute directory, such as /vault/secrets");
+            Err(annotations.error(annotation, name, problem))
         }
     }
 }
 
 /// Returns the default template for a secret.
-fn usual(annotations: &Annotations<'_>, path: &str) -> String {
+fn default_template(annotations: &Annotations<'_>, path: &str) -> String {
     // JSON string escapes are also valid in a template string.
     let path = Value::from(path);
     match annotations.text(&table::DEFAULT_TEMPLATE) {

@@ -14,7 +14,8 @@ use tenure_edge::config::{
 };
 use tenure_edge::limits::EdgeLimits;
 use tenure_edge::listen::{
-    BodyBudget, BoxedService, ClientListener, Edge, ListenError, Methods, Operators, serve_clients,
+    BodyBudget, BoxedService, ClientListener, Edge, ListenError, Methods, OperatorMatcher,
+    serve_clients,
 };
 use tenure_edge::signals::{Signal, Signals};
 use tenure_edge::telemetry::{Metrics, install_logs};
@@ -120,24 +121,24 @@ async fn bind(options: &InjectorOptions) -> Result<ClientListener, InjectorError
 
 fn edge(metrics: Arc<Metrics>) -> Edge {
     let mut methods = Methods::default();
-    methods.add_patterns([MUTATE, READY], pattern_of);
+    methods.add_patterns([MUTATE, READY], route_pattern);
     Edge {
         metrics,
         methods: Arc::new(methods),
         bodies: BodyBudget::default(),
-        operators: Operators::default(),
-        refuse_http,
+        operators: OperatorMatcher::default(),
+        http_error: error_response,
     }
 }
 
-fn pattern_of(path: &str) -> &'static str {
+fn route_pattern(path: &str) -> &'static str {
     let mut known = [MUTATE, READY].into_iter();
     known.find(|known| *known == path).unwrap_or_default()
 }
 
 /// Converts a listener error to a plain-text response, which the API server logs.
-fn refuse_http(refusal: &Status) -> Response<Body> {
-    answer(http_status(refusal), refusal.message().to_owned())
+fn error_response(status: &Status) -> Response<Body> {
+    text_response(http_status(status), status.message().to_owned())
 }
 
 fn service(defaults: Defaults) -> BoxedService {
@@ -150,28 +151,28 @@ fn service(defaults: Defaults) -> BoxedService {
 
 async fn respond(request: Request<Body>, defaults: &Defaults) -> Response<Body> {
     match (request.method(), request.uri().path()) {
-        (&Method::GET, READY) => answer(StatusCode::OK, "ready".to_owned()),
+        (&Method::GET, READY) => text_response(StatusCode::OK, "ready".to_owned()),
         (&Method::POST, MUTATE) => {
             let body = match request.into_body().collect().await {
                 Ok(body) => body.to_bytes(),
-                Err(error) => return refuse_http(&error),
+                Err(error) => return error_response(&error),
             };
             match review(&body, defaults) {
                 Ok(review) => {
-                    let mut response = answer(StatusCode::OK, review.to_string());
+                    let mut response = text_response(StatusCode::OK, review.to_string());
                     let json = http::HeaderValue::from_static("application/json");
                     response.headers_mut().insert(CONTENT_TYPE, json);
                     response
                 }
-                Err(problem) => answer(StatusCode::BAD_REQUEST, problem),
+                Err(problem) => text_response(StatusCode::BAD_REQUEST, problem),
             }
         }
-        (_, READY | MUTATE) => answer(StatusCode::METHOD_NOT_ALLOWED, String::new()),
-        _ => answer(StatusCode::NOT_FOUND, String::new()),
+        (_, READY | MUTATE) => text_response(StatusCode::METHOD_NOT_ALLOWED, String::new()),
+        _ => text_response(StatusCode::NOT_FOUND, String::new()),
     }
 }
 
-fn answer(status: StatusCode, text: String) -> Response<Body> {
+fn text_response(status: StatusCode, text: String) -> Response<Body> {
     let mut response = Response::new(Body::new(text));
     *response.status_mut() = status;
     response

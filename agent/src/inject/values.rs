@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::annotation::{Annotation, Foreign, Form, PREFIXES, flag};
+use super::annotation::{Annotation, PREFIXES, Suffix, Unsupported, flag};
 use super::table::ALL;
 
 /// An invalid annotation, which causes the pod to be rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("annotation {annotation}: {problem}")]
-pub struct Refusal {
+pub struct AnnotationError {
     annotation: String,
     problem: String,
 }
@@ -26,7 +26,7 @@ impl Defaults {
     /// The value is invalid for this annotation.
     pub fn set(&mut self, annotation: &Annotation, value: &str) -> Result<(), String> {
         if !value.is_empty() {
-            annotation.takes.check(value)?;
+            annotation.value_type.check(value)?;
             self.0.insert(annotation.name, value.to_owned());
         }
         Ok(())
@@ -45,7 +45,9 @@ pub struct Annotations<'a> {
 }
 
 /// Returns whether the pod requests an agent and has none yet.
-pub(super) fn asks(annotations: &Map<String, Value>) -> Result<bool, Refusal> {
+pub(super) fn requests_injection(
+    annotations: &Map<String, Value>,
+) -> Result<bool, AnnotationError> {
     let find = |name: &str| {
         let full = PREFIXES.iter().map(move |prefix| format!("{prefix}{name}"));
         full.filter_map(|full| Some((annotations.get(&full)?.as_str()?, full)))
@@ -58,14 +60,14 @@ pub(super) fn asks(annotations: &Map<String, Value>) -> Result<bool, Refusal> {
     {
         return Ok(false);
     }
-    let mut asks = false;
+    let mut requested = false;
     for (value, annotation) in find(super::table::INJECT.name) {
-        asks |= flag(value).ok_or_else(|| Refusal {
+        requested |= flag(value).ok_or_else(|| AnnotationError {
             annotation,
             problem: format!("{value:?} is not true or false"),
         })?;
     }
-    Ok(asks)
+    Ok(requested)
 }
 
 impl<'a> Annotations<'a> {
@@ -74,21 +76,21 @@ impl<'a> Annotations<'a> {
         annotations: &'a Map<String, Value>,
         defaults: &'a Defaults,
         warnings: &mut Vec<String>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, AnnotationError> {
         let mut given = BTreeMap::new();
         for (full, value) in annotations {
             let mut prefixes = PREFIXES.iter();
             let Some(name) = prefixes.find_map(|prefix| full.strip_prefix(prefix)) else {
                 continue;
             };
-            let refusal = |problem: String| Refusal {
+            let to_error = |problem: String| AnnotationError {
                 annotation: full.clone(),
                 problem,
             };
             let value = value
                 .as_str()
-                .ok_or_else(|| refusal("is not a string".into()))?;
-            let Some((annotation, part)) = Annotation::find(name) else {
+                .ok_or_else(|| to_error("is not a string".into()))?;
+            let Some((annotation, suffix)) = Annotation::find(name) else {
                 warnings.push(format!("annotation {full} is unknown and is ignored"));
                 continue;
             };
@@ -97,35 +99,37 @@ impl<'a> Annotations<'a> {
             }
             match annotation.foreign {
                 None => {}
-                Some(Foreign::Ignored(why)) => {
-                    warnings.push(format!("annotation {full} is ignored: {why}"));
+                Some(Unsupported::Ignored(reason)) => {
+                    warnings.push(format!("annotation {full} is ignored: {reason}"));
                     continue;
                 }
-                Some(Foreign::RefusedUnless(good, _)) if value == good => continue,
-                Some(Foreign::RefusedUnless(_, why)) => return Err(refusal(why.into())),
+                Some(Unsupported::RejectedUnless(allowed, _)) if value == allowed => continue,
+                Some(Unsupported::RejectedUnless(_, reason)) => {
+                    return Err(to_error(reason.into()));
+                }
             }
-            annotation.takes.check(value).map_err(refusal)?;
-            let before = given.insert((annotation.name, part), (full.as_str(), value));
+            annotation.value_type.check(value).map_err(to_error)?;
+            let before = given.insert((annotation.name, suffix), (full.as_str(), value));
             if let Some((other, _)) = before.filter(|(_, other)| *other != value) {
-                return Err(refusal(format!("conflicts with {other}")));
+                return Err(to_error(format!("conflicts with {other}")));
             }
         }
         Ok(Self { given, defaults })
     }
 
     /// Returns the pod's value, or else the injector's default. `None` means the built-in default.
-    pub(super) fn chosen(&self, annotation: &Annotation) -> Option<&str> {
-        let own = self.own(annotation, None);
+    pub(super) fn configured(&self, annotation: &Annotation) -> Option<&str> {
+        let own = self.pod_value(annotation, None);
         own.or_else(|| self.defaults.get(annotation))
     }
 
     /// Returns the effective value, or an empty string if there is none.
     pub(super) fn text(&self, annotation: &Annotation) -> &str {
-        self.chosen(annotation).unwrap_or(annotation.default)
+        self.configured(annotation).unwrap_or(annotation.default)
     }
 
     /// Returns the effective value unless it is empty.
-    pub(super) fn some(&self, annotation: &Annotation) -> Option<&str> {
+    pub(super) fn non_empty(&self, annotation: &Annotation) -> Option<&str> {
         Some(self.text(annotation)).filter(|text| !text.is_empty())
     }
 
@@ -140,21 +144,21 @@ impl<'a> Annotations<'a> {
     }
 
     /// Returns the value that the pod itself sets, with the suffix `name` or with none.
-    pub(super) fn own(&self, annotation: &Annotation, name: Option<&str>) -> Option<&'a str> {
+    pub(super) fn pod_value(&self, annotation: &Annotation, name: Option<&str>) -> Option<&'a str> {
         self.given
             .get(&(annotation.name, name))
             .map(|(_, value)| *value)
     }
 
     /// Returns the value for one secret, falling back to the effective value for all secrets.
-    pub(super) fn of(&self, annotation: &Annotation, name: &str) -> &str {
-        let own = self.own(annotation, Some(name));
+    pub(super) fn for_secret(&self, annotation: &Annotation, name: &str) -> &str {
+        let own = self.pod_value(annotation, Some(name));
         own.unwrap_or_else(|| self.text(annotation))
     }
 
     /// Returns the value for one secret as a boolean.
-    pub(super) fn flag_of(&self, annotation: &Annotation, name: &str) -> bool {
-        flag(self.of(annotation, name)) == Some(true)
+    pub(super) fn flag_for_secret(&self, annotation: &Annotation, name: &str) -> bool {
+        flag(self.for_secret(annotation, name)) == Some(true)
     }
 
     /// Returns each suffix of an annotation, with its value.
@@ -165,38 +169,43 @@ impl<'a> Annotations<'a> {
         let name = annotation.name;
         self.given
             .iter()
-            .filter(move |((one, _), _)| *one == name)
-            .filter_map(|((_, part), (_, value))| Some(((*part)?, *value)))
+            .filter(move |((candidate, _), _)| *candidate == name)
+            .filter_map(|((_, suffix), (_, value))| Some(((*suffix)?, *value)))
     }
 
     /// Returns the full name and the secret's name of each per-secret annotation.
-    pub(super) fn of_secrets(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let is_one = |name: &str| {
-            let mut all = ALL.iter().filter(|one| one.name == name);
-            all.any(|one| matches!(one.form, Form::Each | Form::Either))
+    pub(super) fn secret_annotations(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let is_per_secret = |name: &str| {
+            let mut all = ALL.iter().filter(|candidate| candidate.name == name);
+            all.any(|candidate| {
+                matches!(
+                    candidate.suffix,
+                    Suffix::SecretName | Suffix::OptionalSecretName
+                )
+            })
         };
         self.given
             .iter()
-            .filter(move |((name, _), _)| is_one(name))
-            .filter_map(|((_, part), (full, _))| Some((*full, (*part)?)))
+            .filter(move |((name, _), _)| is_per_secret(name))
+            .filter_map(|((_, suffix), (full, _))| Some((*full, (*suffix)?)))
     }
 
     /// Returns an error that names the annotation as the pod spells it.
-    pub(super) fn refuse(
+    pub(super) fn error(
         &self,
         annotation: &Annotation,
         name: Option<&str>,
         problem: impl Into<String>,
-    ) -> Refusal {
+    ) -> AnnotationError {
         let given = self.given.get(&(annotation.name, name));
         let full = given.map_or_else(
             || {
-                let part = name.map(|name| format!("-{name}")).unwrap_or_default();
-                format!("{}{}{part}", PREFIXES[0], annotation.name)
+                let suffix = name.map(|name| format!("-{name}")).unwrap_or_default();
+                format!("{}{}{suffix}", PREFIXES[0], annotation.name)
             },
             |(full, _)| (*full).to_owned(),
         );
-        Refusal {
+        AnnotationError {
             annotation: full,
             problem: problem.into(),
         }

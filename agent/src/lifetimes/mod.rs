@@ -17,7 +17,7 @@ use std::{
 use tenure_client::{Error, Renewable, RenewalEvent, Renewer, Secret};
 use tokio::task::JoinSet;
 
-pub use tenure_client::GivenLife;
+pub use tenure_client::LeaseTerms;
 
 use self::roster::Roster;
 use crate::{
@@ -30,12 +30,12 @@ use crate::{
 pub struct Lifetimes(Arc<Inner>);
 
 struct Inner {
-    parts: Arc<Parts>,
+    shared: Arc<Shared>,
     _tasks: JoinSet<()>,
 }
 
 /// State shared with the watch tasks.
-struct Parts {
+struct Shared {
     renewer: Renewer,
     roster: Roster,
 }
@@ -45,14 +45,14 @@ impl Lifetimes {
     /// without a session, one of the tracked tokens. Must be called inside a Tokio runtime.
     pub fn new(clients: Clients, sessions: Sessions) -> Self {
         let client = clients.borrow().without_token();
-        let parts = Arc::new(Parts {
+        let shared = Arc::new(Shared {
             renewer: client.renewer(),
             roster: Roster::default(),
         });
         let mut tasks = JoinSet::new();
-        tasks.spawn(watches::run(Arc::clone(&parts), clients, sessions));
+        tasks.spawn(watches::run(Arc::clone(&shared), clients, sessions));
         Self(Arc::new(Inner {
-            parts,
+            shared,
             _tasks: tasks,
         }))
     }
@@ -63,17 +63,17 @@ impl Lifetimes {
     ///
     /// # Errors
     /// Too many tokens and leases are tracked.
-    pub fn keep_token(
+    pub fn track_token(
         &self,
         token: &Secret,
         accessor: &str,
-        given: GivenLife,
+        terms: LeaseTerms,
     ) -> Result<(), Error> {
-        let Parts { renewer, roster } = &*self.0.parts;
-        if roster.holds(accessor) {
+        let Shared { renewer, roster } = &*self.0.shared;
+        if roster.contains(accessor) {
             return Ok(());
         }
-        renewer.keep_token(accessor, token.clone(), given)?;
+        renewer.keep_token(accessor, token.clone(), terms)?;
         roster.add(accessor, token.clone());
         Ok(())
     }
@@ -82,20 +82,20 @@ impl Lifetimes {
     ///
     /// # Errors
     /// Too many tokens and leases are tracked, or the token is not tracked.
-    pub fn keep_lease(
+    pub fn track_lease(
         &self,
         accessor: &str,
         lease_id: &str,
-        given: GivenLife,
+        terms: LeaseTerms,
     ) -> Result<(), Error> {
-        let Parts { renewer, roster } = &*self.0.parts;
+        let Shared { renewer, roster } = &*self.0.shared;
         let was_watched = roster.is_watched(accessor);
         let wait = match was_watched {
             true => Duration::ZERO,
             // The lease is renewed earlier, as soon as its token is watched.
             false => Duration::from_millis(LIFETIMES_WATCH_WAIT_MS),
         };
-        renewer.keep_lease_of(accessor, lease_id, given, Instant::now() + wait)?;
+        renewer.keep_lease_of(accessor, lease_id, terms, Instant::now() + wait)?;
         if !was_watched && roster.is_watched(accessor) {
             // The watch started concurrently and missed this lease.
             renewer.renew_leases_of(accessor);
@@ -105,7 +105,7 @@ impl Lifetimes {
 
     /// Stops renewing a token and its leases, which then expire normally.
     pub fn forget_token(&self, accessor: &str) {
-        let Parts { renewer, roster } = &*self.0.parts;
+        let Shared { renewer, roster } = &*self.0.shared;
         roster.remove(accessor);
         renewer.forget(&Renewable::NamedToken(accessor.to_owned()));
     }
@@ -113,24 +113,24 @@ impl Lifetimes {
     /// Stops renewing a lease, which then expires normally.
     pub fn forget_lease(&self, lease_id: &str) {
         let lease = Renewable::Lease(lease_id.to_owned());
-        self.0.parts.renewer.forget(&lease);
+        self.0.shared.renewer.forget(&lease);
     }
 
     /// Returns the next event. When a token becomes invalid, each of its leases gets an event too.
     /// Only the latest event per token or lease is buffered. Cancel safe.
     pub async fn next(&self) -> (Renewable, RenewalEvent) {
-        let news = self.0.parts.renewer.next().await;
-        if let (Renewable::NamedToken(accessor), RenewalEvent::Gone { .. }) = &news {
-            self.0.parts.roster.remove(accessor);
+        let event = self.0.shared.renewer.next().await;
+        if let (Renewable::NamedToken(accessor), RenewalEvent::Gone { .. }) = &event {
+            self.0.shared.roster.remove(accessor);
         }
-        news
+        event
     }
 }
 
 impl fmt::Debug for Lifetimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lifetimes")
-            .field("renewer", &self.0.parts.renewer)
+            .field("renewer", &self.0.shared.renewer)
             .finish_non_exhaustive()
     }
 }

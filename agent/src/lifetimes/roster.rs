@@ -20,19 +20,19 @@ pub(super) struct Roster {
 
 #[derive(Default)]
 struct State {
-    tokens: BTreeMap<String, Named>,
-    watches: Vec<Share>,
+    tokens: BTreeMap<String, TrackedToken>,
+    watches: Vec<WatchGroup>,
 }
 
 /// The tokens assigned to one watch.
 #[derive(Default)]
-struct Share {
+struct WatchGroup {
     accessors: BTreeSet<String>,
     /// Number of tokens ever added, used to detect additions.
     added: u64,
 }
 
-struct Named {
+struct TrackedToken {
     token: Secret,
     watch: usize,
     /// Whether a running watch covers it.
@@ -42,24 +42,24 @@ struct Named {
 impl Roster {
     pub(super) fn add(&self, accessor: &str, token: Secret) {
         let mut state = self.state();
-        let room = |share: &Share| share.accessors.len() < WATCH_TOKENS_MAX;
-        let watch = match state.watches.iter().position(room) {
+        let has_capacity = |group: &WatchGroup| group.accessors.len() < WATCH_TOKENS_MAX;
+        let watch = match state.watches.iter().position(has_capacity) {
             Some(watch) => watch,
             None => {
-                state.watches.push(Share::default());
+                state.watches.push(WatchGroup::default());
                 state.watches.len() - 1
             }
         };
-        if let Some(share) = state.watches.get_mut(watch) {
-            share.accessors.insert(accessor.to_owned());
-            share.added += 1;
+        if let Some(group) = state.watches.get_mut(watch) {
+            group.accessors.insert(accessor.to_owned());
+            group.added += 1;
         }
-        let named = Named {
+        let tracked = TrackedToken {
             token,
             watch,
             is_watched: false,
         };
-        state.tokens.insert(accessor.to_owned(), named);
+        state.tokens.insert(accessor.to_owned(), tracked);
         drop(state);
         self.changes.send_modify(|changes| *changes += 1);
     }
@@ -67,21 +67,21 @@ impl Roster {
     /// Removes a token. Its watch need not restart, because watching an extra token is harmless.
     pub(super) fn remove(&self, accessor: &str) {
         let mut state = self.state();
-        if let Some(named) = state.tokens.remove(accessor)
-            && let Some(share) = state.watches.get_mut(named.watch)
+        if let Some(tracked) = state.tokens.remove(accessor)
+            && let Some(group) = state.watches.get_mut(tracked.watch)
         {
-            share.accessors.remove(accessor);
+            group.accessors.remove(accessor);
         }
     }
 
-    pub(super) fn holds(&self, accessor: &str) -> bool {
+    pub(super) fn contains(&self, accessor: &str) -> bool {
         self.state().tokens.contains_key(accessor)
     }
 
     pub(super) fn is_watched(&self, accessor: &str) -> bool {
         let state = self.state();
-        let named = state.tokens.get(accessor);
-        named.is_some_and(|named| named.is_watched)
+        let tracked = state.tokens.get(accessor);
+        tracked.is_some_and(|tracked| tracked.is_watched)
     }
 
     /// Sets whether these tokens are watched, and returns those whose status changed.
@@ -93,8 +93,8 @@ impl Roster {
         let mut state = self.state();
         let mut changed = Vec::new();
         for accessor in accessors {
-            if let Some(named) = state.tokens.get_mut(accessor)
-                && std::mem::replace(&mut named.is_watched, is_watched) != is_watched
+            if let Some(tracked) = state.tokens.get_mut(accessor)
+                && std::mem::replace(&mut tracked.is_watched, is_watched) != is_watched
             {
                 changed.push(accessor);
             }
@@ -108,23 +108,23 @@ impl Roster {
     }
 
     /// Returns a watch's tokens, and the number ever added to it.
-    pub(super) fn of_watch(&self, watch: usize) -> (Vec<(String, Secret)>, u64) {
+    pub(super) fn tokens_for_watch(&self, watch: usize) -> (Vec<(String, Secret)>, u64) {
         let state = self.state();
-        let Some(share) = state.watches.get(watch) else {
+        let Some(group) = state.watches.get(watch) else {
             return (Vec::new(), 0);
         };
-        let named = |name: &String| Some((name.clone(), state.tokens.get(name)?.token.clone()));
+        let tracked = |name: &String| Some((name.clone(), state.tokens.get(name)?.token.clone()));
         (
-            share.accessors.iter().filter_map(named).collect(),
-            share.added,
+            group.accessors.iter().filter_map(tracked).collect(),
+            group.added,
         )
     }
 
     /// Returns whether tokens were added to a watch since its count was `added`.
-    pub(super) fn has_others(&self, watch: usize, added: u64) -> bool {
+    pub(super) fn has_new_tokens(&self, watch: usize, added: u64) -> bool {
         let state = self.state();
-        let share = state.watches.get(watch);
-        share.is_some_and(|share| share.added != added)
+        let group = state.watches.get(watch);
+        group.is_some_and(|group| group.added != added)
     }
 
     pub(super) fn changes(&self) -> watch::Receiver<u64> {

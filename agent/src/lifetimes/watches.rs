@@ -13,16 +13,16 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::Parts;
+use super::Shared;
 use crate::{
     limits::{LIFETIMES_WATCH_PACE_MS, LIFETIMES_WATCH_RETRY_MS},
     session::{Clients, Sessions},
 };
 
 /// Tracks the current session, and starts a watch for each group of tokens.
-pub(super) async fn run(parts: Arc<Parts>, mut clients: Clients, mut sessions: Sessions) {
+pub(super) async fn run(shared: Arc<Shared>, mut clients: Clients, mut sessions: Sessions) {
     let openers = watch::Sender::new(clients.borrow().without_token());
-    let mut changes = parts.roster.changes();
+    let mut changes = shared.roster.changes();
     let mut watches = JoinSet::new();
     loop {
         let client = clients.borrow_and_update().without_token();
@@ -30,20 +30,20 @@ pub(super) async fn run(parts: Arc<Parts>, mut clients: Clients, mut sessions: S
             Some(session) => session.client.clone(),
             None => client,
         };
-        parts.renewer.set_client(opener.clone());
+        shared.renewer.set_client(opener.clone());
         openers.send_replace(opener);
         loop {
             changes.borrow_and_update();
-            while watches.len() < parts.roster.watches() {
-                let one = OneWatch {
-                    parts: Arc::clone(&parts),
+            while watches.len() < shared.roster.watches() {
+                let group_watch = GroupWatch {
+                    shared: Arc::clone(&shared),
                     index: watches.len(),
                     openers: openers.subscribe(),
-                    named: Vec::new(),
+                    accessors: Vec::new(),
                     added: 0,
                     revision: None,
                 };
-                watches.spawn(one.run());
+                watches.spawn(group_watch.run());
             }
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
@@ -54,13 +54,13 @@ pub(super) async fn run(parts: Arc<Parts>, mut clients: Clients, mut sessions: S
     }
 }
 
-struct OneWatch {
-    parts: Arc<Parts>,
+struct GroupWatch {
+    shared: Arc<Shared>,
     index: usize,
     /// The client, and so the token, that opens the stream.
     openers: watch::Receiver<Client>,
     /// The watched accessors, in request order.
-    named: Vec<String>,
+    accessors: Vec<String>,
     /// The group's count of additions when the watch started.
     added: u64,
     /// All events up to this revision were received for the tokens marked as watched.
@@ -68,21 +68,21 @@ struct OneWatch {
 }
 
 /// The reason that a watch restarts.
-enum Again {
+enum Restart {
     /// The tokens or the client changed.
-    Others,
+    Changed,
     /// The watch failed, or events were compacted.
     Failed(Error),
 }
 
-impl OneWatch {
+impl GroupWatch {
     async fn run(mut self) {
-        let mut changes = self.parts.roster.changes();
+        let mut changes = self.shared.roster.changes();
         loop {
             let began = Instant::now();
-            let (named, added) = self.parts.roster.of_watch(self.index);
-            let (named, tokens): (Vec<_>, Vec<_>) = named.into_iter().unzip();
-            (self.named, self.added) = (named, added);
+            let (accessors, added) = self.shared.roster.tokens_for_watch(self.index);
+            let (accessors, tokens): (Vec<_>, Vec<_>) = accessors.into_iter().unzip();
+            (self.accessors, self.added) = (accessors, added);
             if tokens.is_empty() {
                 if changes.changed().await.is_err() {
                     return;
@@ -91,15 +91,15 @@ impl OneWatch {
             }
             changes.borrow_and_update();
             match self.watch(tokens, &mut changes, began).await {
-                Again::Others => {}
-                Again::Failed(error) => {
+                Restart::Changed => {}
+                Restart::Failed(error) => {
                     let is_compacted = error.is_compacted();
                     if is_compacted || !error.is_transient() {
                         // Events may have been missed. Unmark the tokens, so that their leases are
                         // renewed once the watch resumes.
                         self.revision = None;
-                        let named = self.named.iter().map(String::as_str);
-                        self.parts.roster.mark(named, false);
+                        let accessors = self.accessors.iter().map(String::as_str);
+                        self.shared.roster.mark(accessors, false);
                     }
                     if is_compacted {
                         tracing::warn!("lease events may have been missed; rechecking all leases");
@@ -118,37 +118,37 @@ impl OneWatch {
         tokens: Vec<Secret>,
         changes: &mut watch::Receiver<u64>,
         began: Instant,
-    ) -> Again {
+    ) -> Restart {
         let request = WatchRequest {
             tokens: (tokens.iter())
                 .map(|token| token.expose().to_owned())
                 .collect(),
             ends_only: true,
-            start_revision: self.revision.map(|shown| shown.saturating_add(1)),
+            start_revision: self.revision.map(|seen| seen.saturating_add(1)),
             ..WatchRequest::default()
         };
         self.openers.borrow_and_update();
         let mut opener = self.openers.borrow().clone();
         // Without a valid session, open the stream with any of the watched tokens.
-        let mut others = tokens.into_iter();
+        let mut fallback_tokens = tokens.into_iter();
         let (mut watch, message) = loop {
             let mut watch = opener.watch(request.clone());
             match watch.next().await {
                 Ok(message) => break (watch, message),
                 Err(error) if error.reason() == Some(INVALID_TOKEN) => {
-                    let next = others.find_map(|token| opener.with_token(token).ok());
+                    let next = fallback_tokens.find_map(|token| opener.with_token(token).ok());
                     match next {
                         Some(next) => opener = next,
-                        None => return self.all_ended(),
+                        None => return self.terminate_all(),
                     }
                 }
-                Err(error) => return Again::Failed(error),
+                Err(error) => return Restart::Failed(error),
             }
         };
-        self.take(message);
-        let named = self.named.iter().map(String::as_str);
-        for accessor in self.parts.roster.mark(named, true) {
-            self.parts.renewer.renew_leases_of(accessor);
+        self.handle_message(message);
+        let accessors = self.accessors.iter().map(String::as_str);
+        for accessor in self.shared.roster.mark(accessors, true) {
+            self.shared.renewer.renew_leases_of(accessor);
         }
         self.follow(&mut watch, changes, began).await
     }
@@ -158,43 +158,43 @@ impl OneWatch {
         watch: &mut Watch,
         changes: &mut watch::Receiver<u64>,
         began: Instant,
-    ) -> Again {
+    ) -> Restart {
         let pace = began + Duration::from_millis(LIFETIMES_WATCH_PACE_MS);
         loop {
-            let has_others = self.parts.roster.has_others(self.index, self.added);
+            let has_new_tokens = self.shared.roster.has_new_tokens(self.index, self.added);
             tokio::select! {
                 biased;
                 message = watch.next() => match message {
-                    Ok(message) => self.take(message),
+                    Ok(message) => self.handle_message(message),
                     Err(error) if error.is_transient() => {
                         sleep(Duration::from_millis(LIFETIMES_WATCH_PACE_MS)).await;
                     }
                     // The token that opened the stream is invalid. Reopen it with another.
-                    Err(error) if error.reason() == Some(INVALID_TOKEN) => return Again::Others,
-                    Err(error) => return Again::Failed(error),
+                    Err(error) if error.reason() == Some(INVALID_TOKEN) => return Restart::Changed,
+                    Err(error) => return Restart::Failed(error),
                 },
-                () = sleep_until(pace), if has_others => return Again::Others,
-                Ok(()) = changes.changed(), if !has_others => {}
-                Ok(()) = self.openers.changed() => return Again::Others,
+                () = sleep_until(pace), if has_new_tokens => return Restart::Changed,
+                Ok(()) = changes.changed(), if !has_new_tokens => {}
+                Ok(()) = self.openers.changed() => return Restart::Changed,
             }
         }
     }
 
     /// Reports all tokens as invalid, after the cluster has rejected each of them.
-    fn all_ended(&self) -> Again {
-        for accessor in &self.named {
-            self.end(Renewable::NamedToken(accessor.clone()), INVALID_TOKEN);
+    fn terminate_all(&self) -> Restart {
+        for accessor in &self.accessors {
+            self.terminate(Renewable::NamedToken(accessor.clone()), INVALID_TOKEN);
         }
-        Again::Others
+        Restart::Changed
     }
 
-    fn take(&mut self, message: WatchResponse) {
+    fn handle_message(&mut self, message: WatchResponse) {
         self.revision = Some(message.revision);
         for token in message.tokens {
-            let accessor = self.named.get(token.position as usize);
+            let accessor = self.accessors.get(token.position as usize);
             match accessor {
                 Some(accessor) if token.reason == INVALID_TOKEN => {
-                    self.end(Renewable::NamedToken(accessor.clone()), INVALID_TOKEN);
+                    self.terminate(Renewable::NamedToken(accessor.clone()), INVALID_TOKEN);
                 }
                 Some(accessor) => tracing::warn!(
                     accessor,
@@ -212,15 +212,15 @@ impl OneWatch {
                 _ => continue,
             };
             if let Some(Subject::LeaseId(id)) = event.subject {
-                self.end(Renewable::Lease(id), reason);
+                self.terminate(Renewable::Lease(id), reason);
             }
         }
     }
 
-    fn end(&self, kept: Renewable, reason: &str) {
-        if let Renewable::NamedToken(accessor) = &kept {
-            self.parts.roster.remove(accessor);
+    fn terminate(&self, renewable: Renewable, reason: &str) {
+        if let Renewable::NamedToken(accessor) = &renewable {
+            self.shared.roster.remove(accessor);
         }
-        self.parts.renewer.end(&kept, reason);
+        self.shared.renewer.end(&renewable, reason);
     }
 }

@@ -9,8 +9,8 @@ use tenure_edge::telemetry::{Metrics, OPEN_METRICS, summary};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::refusal::json;
-use crate::cache::{self, Cache, Clear};
+use super::errors::json;
+use crate::cache::{self, Cache, ClearTarget};
 
 /// Its route patterns, used as metric labels.
 pub const PATTERNS: [&str; 3] = [METRICS, "/agent/v1/cache-clear", "/agent/v1/quit"];
@@ -19,7 +19,7 @@ pub const METRICS: &str = "/agent/v1/metrics";
 
 /// The body of a cache-clear request.
 #[derive(Deserialize)]
-struct Wish {
+struct CacheClearRequest {
     #[serde(default, rename = "type")]
     kind: String,
     #[serde(default)]
@@ -29,7 +29,7 @@ struct Wish {
 }
 
 /// Handles a request. `quit` is set if the listener enables the quit endpoint.
-pub fn answer(
+pub fn handle(
     request: &Request<Bytes>,
     cache: &Cache,
     metrics: &Metrics,
@@ -37,18 +37,18 @@ pub fn answer(
 ) -> Relayed {
     let writes = matches!(*request.method(), Method::POST | Method::PUT);
     match (request.uri().path(), quit) {
-        (METRICS, _) if *request.method() == Method::GET => counted(request, metrics),
-        ("/agent/v1/cache-clear", _) if writes => match wish(request.body()) {
+        (METRICS, _) if *request.method() == Method::GET => metrics_response(request, metrics),
+        ("/agent/v1/cache-clear", _) if writes => match parse_clear_request(request.body()) {
             Ok(clear) => {
                 cache.clear(&clear);
-                done()
+                empty_ok()
             }
             Err(problem) => json(StatusCode::BAD_REQUEST, &problem),
         },
         ("/agent/v1/quit", Some(quit)) if *request.method() == Method::POST => {
             debug!(target: "tenure_agent", "received quit request");
             quit.cancel();
-            done()
+            empty_ok()
         }
         (METRICS | "/agent/v1/cache-clear", _) | ("/agent/v1/quit", Some(_)) => {
             json(StatusCode::METHOD_NOT_ALLOWED, "unsupported operation")
@@ -57,35 +57,37 @@ pub fn answer(
     }
 }
 
-fn done() -> Relayed {
-    let mut answer = json(StatusCode::OK, "");
-    answer.body = Bytes::new();
-    answer.headers.remove(CONTENT_TYPE);
-    answer
+fn empty_ok() -> Relayed {
+    let mut response = json(StatusCode::OK, "");
+    response.body = Bytes::new();
+    response.headers.remove(CONTENT_TYPE);
+    response
 }
 
-fn wish(body: &[u8]) -> Result<Clear, String> {
-    let wish: Wish = serde_json::from_slice(body).map_err(|_| {
+fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
+    let request: CacheClearRequest = serde_json::from_slice(body).map_err(|_| {
         "the body must be a JSON object with the string fields type and value".to_owned()
     })?;
-    let kind = wish.kind.as_str();
+    let kind = request.kind.as_str();
     let is_secret = matches!(kind, "token" | "token_accessor");
-    let value = if is_secret { "…" } else { &wish.value };
-    let namespace = &wish.namespace;
+    let value = if is_secret { "…" } else { &request.value };
+    let namespace = &request.namespace;
     debug!(
         target: cache::LOG,
         "received cache-clear request: type={kind} namespace={namespace} value={value}"
     );
-    let needed = || match wish.value.is_empty() {
+    let required_value = || match request.value.is_empty() {
         true => Err(format!("value is required for type {kind}")),
-        false => Ok(wish.value.clone()),
+        false => Ok(request.value.clone()),
     };
     Ok(match kind {
-        "all" => Clear::All,
-        "request_path" => Clear::RequestPath(super::paths::logged(&needed()?)),
-        "lease" => Clear::Lease(needed()?),
-        "token" => Clear::Token(Secret::new(needed()?)),
-        "token_accessor" => Clear::Accessor(needed()?),
+        "all" => ClearTarget::All,
+        "request_path" => {
+            ClearTarget::RequestPath(super::paths::redact_for_log(&required_value()?))
+        }
+        "lease" => ClearTarget::Lease(required_value()?),
+        "token" => ClearTarget::Token(Secret::new(required_value()?)),
+        "token_accessor" => ClearTarget::Accessor(required_value()?),
         "" => {
             return Err(
                 "type is required: request_path, lease, token, token_accessor or all".into(),
@@ -99,7 +101,7 @@ fn wish(body: &[u8]) -> Result<Clear, String> {
 }
 
 /// Returns the metrics as JSON, like Vault Agent, or in the Prometheus text format.
-fn counted(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
+fn metrics_response(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
     let query = request.uri().query().unwrap_or_default();
     let format = query
         .split('&')
@@ -111,20 +113,20 @@ fn counted(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
     let accepted = request.headers().get("accept");
     let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
     let is_scraper = accepted.is_some_and(|accepted| accepted.contains("openmetrics"));
-    let mut answer = json(StatusCode::OK, "");
+    let mut response = json(StatusCode::OK, "");
     match format {
         Some("prometheus") => {}
         None | Some("") if is_scraper => {}
         None | Some("" | "json") => {
-            answer.body = summary(&text).to_string().into();
-            return answer;
+            response.body = summary(&text).to_string().into();
+            return response;
         }
         Some(_) => return json(StatusCode::BAD_REQUEST, "format must be json or prometheus"),
     }
     let kind = HeaderValue::from_static(OPEN_METRICS);
-    answer.headers.insert(CONTENT_TYPE, kind);
-    answer.body = text.into();
-    answer
+    response.headers.insert(CONTENT_TYPE, kind);
+    response.body = text.into();
+    response
 }
 
 #[cfg(test)]
@@ -133,17 +135,20 @@ mod tests {
     use crate::lifetimes::Lifetimes;
 
     #[test]
-    fn what_is_to_be_forgotten_has_to_be_said() {
+    fn cache_clear_requires_type_and_value() {
         for body in ["", "[]", "{}", r#"{"type":"nope"}"#, r#"{"type":"lease"}"#] {
-            assert!(wish(body.as_bytes()).is_err(), "{body}");
+            assert!(parse_clear_request(body.as_bytes()).is_err(), "{body}");
         }
-        let lease = wish(br#"{"type":"lease","value":"a/b"}"#);
-        assert!(matches!(lease, Ok(Clear::Lease(id)) if id == "a/b"));
-        assert!(matches!(wish(br#"{"type":"all"}"#), Ok(Clear::All)));
+        let lease = parse_clear_request(br#"{"type":"lease","value":"a/b"}"#);
+        assert!(matches!(lease, Ok(ClearTarget::Lease(id)) if id == "a/b"));
+        assert!(matches!(
+            parse_clear_request(br#"{"type":"all"}"#),
+            Ok(ClearTarget::All)
+        ));
     }
 
     #[tokio::test]
-    async fn the_agent_ends_only_where_it_may_be_told_to() {
+    async fn quit_works_only_where_enabled() {
         let metrics = Metrics::new();
         let client = tenure_client::Client::builder().address("http://127.0.0.1:1");
         let (_clients, clients) = tokio::sync::watch::channel(client.build().unwrap());
@@ -151,20 +156,20 @@ mod tests {
         let lifetimes = Lifetimes::new(clients, sessions);
         let cache = Cache::new(&metrics, lifetimes).unwrap();
         let quit = CancellationToken::new();
-        let asked = |method: &str, path: &str, quit| {
+        let status = |method: &str, path: &str, quit| {
             let request = Request::builder().method(method).uri(path);
             let request = request.body(Bytes::new()).unwrap();
-            answer(&request, &cache, &metrics, quit).status.as_u16()
+            handle(&request, &cache, &metrics, quit).status.as_u16()
         };
-        assert_eq!(asked("POST", "/agent/v1/quit", None), 404);
-        assert_eq!(asked("GET", "/agent/v1/quit", Some(&quit)), 405);
+        assert_eq!(status("POST", "/agent/v1/quit", None), 404);
+        assert_eq!(status("GET", "/agent/v1/quit", Some(&quit)), 405);
         assert!(!quit.is_cancelled());
-        assert_eq!(asked("POST", "/agent/v1/quit", Some(&quit)), 200);
+        assert_eq!(status("POST", "/agent/v1/quit", Some(&quit)), 200);
         assert!(quit.is_cancelled());
         assert_eq!(
-            asked("GET", "/agent/v1/metrics?format=prometheus", None),
+            status("GET", "/agent/v1/metrics?format=prometheus", None),
             200
         );
-        assert_eq!(asked("GET", "/agent/v1/metrics?format=x", None), 400);
+        assert_eq!(status("GET", "/agent/v1/metrics?format=x", None), 400);
     }
 }

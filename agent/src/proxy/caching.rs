@@ -8,24 +8,24 @@ use tonic::Code;
 use tonic_types::StatusExt;
 use tracing::debug;
 
-use super::{Caller, Exchange, Proxy, WRAP_TTL, grpc, http};
-use crate::cache::{self, Asked, Key, Outcome};
+use super::{Exchange, Proxy, RequestToken, WRAP_TTL, grpc, http};
+use crate::cache::{self, CacheableRequest, FlightOutcome, Key};
 
 impl Proxy {
     /// Returns the request and path keys of a cacheable request. It must be a login, or use the
     /// auto-auth token or a token issued through this agent.
-    pub(super) fn keys_of(&self, exchange: &Exchange) -> Option<(Key, Key)> {
-        let body = exchange.plan.kept_by.as_ref()?;
+    pub(super) fn cache_keys(&self, exchange: &Exchange) -> Option<(Key, Key)> {
+        let body = exchange.plan.cache_body.as_ref()?;
         let headers = exchange.request.headers();
         if headers.contains_key(WRAP_TTL) {
             return None;
         }
         let token = match &exchange.caller {
             // A login's result does not depend on the agent's current token.
-            Caller::Agent(_) | Caller::Nobody if exchange.plan.is_login => "",
-            Caller::Agent(session) => session.token.expose(),
-            Caller::Own(token) if self.is_known(token) => token.expose(),
-            Caller::Own(_) | Caller::Nobody => return None,
+            RequestToken::Agent(_) | RequestToken::Anonymous if exchange.plan.is_login => "",
+            RequestToken::Agent(session) => session.token.expose(),
+            RequestToken::Own(token) if self.is_known(token) => token.expose(),
+            RequestToken::Own(_) | RequestToken::Anonymous => return None,
         };
         let header = |name: &str| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
         // The same bytes mean different things as a form and as JSON.
@@ -41,7 +41,7 @@ impl Proxy {
         };
         let method = exchange.request.method().as_str().as_bytes();
         let cache = &self.0.cache;
-        let key = cache.key_of(&[
+        let key = cache.request_key(&[
             protocol,
             method,
             target.as_bytes(),
@@ -54,7 +54,7 @@ impl Proxy {
         // depends on the credentials.
         let path = match exchange.protocol {
             Protocol::Http if !uri.path().starts_with("/v1/auth/") => {
-                cache.key_of(&[method, uri.path().as_bytes()])
+                cache.request_key(&[method, uri.path().as_bytes()])
             }
             Protocol::Grpc | Protocol::Http => key,
         };
@@ -64,84 +64,86 @@ impl Proxy {
     /// Returns whether a token is the auto-auth token or was issued through this agent.
     fn is_known(&self, token: &Secret) -> bool {
         let session = self.0.sessions.borrow().clone();
-        session.is_some_and(|session| self.0.cache.is_same(&session.token, token))
-            || self.0.cache.knows(token)
+        session.is_some_and(|session| self.0.cache.is_same_token(&session.token, token))
+            || self.0.cache.contains_token(token)
     }
 
     /// Returns the accessor under which a known token is tracked.
-    fn accessor_of(&self, token: &Secret) -> Option<String> {
+    fn tracked_accessor(&self, token: &Secret) -> Option<String> {
         let session = self.0.sessions.borrow().clone();
         let cache = &self.0.cache;
-        match session.filter(|session| cache.is_same(&session.token, token)) {
-            Some(session) => Some(cache.keep_session(&session)),
-            None => cache.accessor_of(token),
+        match session.filter(|session| cache.is_same_token(&session.token, token)) {
+            Some(session) => Some(cache.track_session(&session)),
+            None => cache.find_accessor(token),
         }
     }
 
     /// Caches a response if it contains a lease or token.
-    pub(super) fn keep(&self, exchange: &Exchange, answer: &Relayed) -> Outcome {
+    pub(super) fn cache_response(&self, exchange: &Exchange, response: &Relayed) -> FlightOutcome {
         let Some((key, _)) = exchange.keys else {
-            return Outcome::Plain;
+            return FlightOutcome::Uncacheable;
         };
-        if !is_success(exchange.protocol, answer) {
-            return Outcome::Failed;
+        if !is_success(exchange.protocol, response) {
+            return FlightOutcome::Failed;
         }
-        let found = match (exchange.protocol, &answer.rest) {
+        let info = match (exchange.protocol, &response.rest) {
             (_, Some(_)) => None,
-            (Protocol::Grpc, None) => grpc::found(exchange.request.uri().path(), answer),
-            (Protocol::Http, None) => http::found(answer),
+            (Protocol::Grpc, None) => grpc::lease_info(exchange.request.uri().path(), response),
+            (Protocol::Http, None) => http::lease_info(response),
         };
-        let Some(found) = found.filter(|found| found.renewable || exchange.manner.follows_all)
+        let Some(info) = info.filter(|info| info.renewable || exchange.mode.tracks_non_renewable)
         else {
-            return Outcome::Plain;
+            return FlightOutcome::Uncacheable;
         };
         let accessor = match &exchange.caller {
             // The agent may have logged in again since. The lease belongs to the session that
             // requested it.
-            Caller::Agent(session) => Some(self.0.cache.keep_session(session)),
-            Caller::Own(token) => self.accessor_of(token),
-            Caller::Nobody => None,
+            RequestToken::Agent(session) => Some(self.0.cache.track_session(session)),
+            RequestToken::Own(token) => self.tracked_accessor(token),
+            RequestToken::Anonymous => None,
         };
         // Its token may have been revoked meanwhile.
         if !exchange.plan.is_login && accessor.is_none() {
-            return Outcome::Failed;
+            return FlightOutcome::Failed;
         }
         let (path, method) = (exchange.path.as_str(), exchange.method.as_str());
-        let kind = match &found.held {
-            cache::kept::Held::Lease { .. } => "processing lease response",
-            cache::kept::Held::Token { .. } => "processing auth response",
+        let kind = match &info.leased {
+            cache::response::Leased::Lease { .. } => "processing lease response",
+            cache::response::Leased::Token { .. } => "processing auth response",
         };
         debug!(target: cache::LOG, path, method, "{kind}");
-        let asked = Asked {
+        let request = CacheableRequest {
             key,
             path,
             method,
             token: exchange.caller.token(),
             accessor,
-            asked_at: exchange.asked_at,
+            requested_at: exchange.requested_at,
         };
-        let outcome = match found.renewable {
-            true => Outcome::Kept,
-            false => Outcome::Plain,
+        let outcome = match info.renewable {
+            true => FlightOutcome::Cached,
+            false => FlightOutcome::Uncacheable,
         };
-        self.0.cache.keep(&asked, answer, found);
+        self.0.cache.store_response(&request, response, info);
         outcome
     }
 }
 
-fn is_success(protocol: Protocol, answer: &Relayed) -> bool {
+fn is_success(protocol: Protocol, response: &Relayed) -> bool {
     match protocol {
-        Protocol::Grpc => grpc::status_of(answer).is_some_and(|status| status.code() == Code::Ok),
-        Protocol::Http => answer.status.is_success(),
+        Protocol::Grpc => {
+            grpc::response_status(response).is_some_and(|status| status.code() == Code::Ok)
+        }
+        Protocol::Http => response.status.is_success(),
     }
 }
 
 /// Returns whether a call was, or may have been, applied. The target of a rejected revocation is
 /// still in use and must still be renewed.
-pub(super) fn may_be_done(protocol: Protocol, answer: &Relayed) -> bool {
-    is_success(protocol, answer)
+pub(super) fn may_be_applied(protocol: Protocol, response: &Relayed) -> bool {
+    is_success(protocol, response)
         || match protocol {
-            Protocol::Grpc => grpc::status_of(answer)
+            Protocol::Grpc => grpc::response_status(response)
                 .and_then(|status| {
                     status
                         .get_details_error_info()?
@@ -149,7 +151,7 @@ pub(super) fn may_be_done(protocol: Protocol, answer: &Relayed) -> bool {
                         .remove(APPLIED_KEY)
                 })
                 .is_some_and(|applied| applied == "maybe"),
-            Protocol::Http => answer
+            Protocol::Http => response
                 .headers
                 .get(APPLIED_HEADER)
                 .is_some_and(|applied| applied == "maybe"),
@@ -158,21 +160,25 @@ pub(super) fn may_be_done(protocol: Protocol, answer: &Relayed) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tenure_edge::listen::{Applied, refusal};
+    use tenure_edge::listen::{Applied, error_status};
 
     use super::*;
-    use crate::proxy::refusal::said;
+    use crate::proxy::errors::from_status;
 
     #[test]
-    fn a_revocation_that_was_not_begun_ends_nothing() {
+    fn unapplied_revocation_evicts_nothing() {
         for protocol in [Protocol::Grpc, Protocol::Http] {
-            for (code, applied, wanted) in [
+            for (code, applied, expected) in [
                 (Code::Unavailable, Applied::No, false),
                 (Code::InvalidArgument, Applied::No, false),
                 (Code::Unavailable, Applied::Maybe, true),
             ] {
-                let answer = said(protocol, &refusal(code, "ANY", "", applied));
-                assert_eq!(may_be_done(protocol, &answer), wanted, "{answer:?}");
+                let response = from_status(protocol, &error_status(code, "ANY", "", applied));
+                assert_eq!(
+                    may_be_applied(protocol, &response),
+                    expected,
+                    "{response:?}"
+                );
             }
         }
     }

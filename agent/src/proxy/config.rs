@@ -14,7 +14,7 @@ pub enum TokenUse {
     #[default]
     Never,
     /// Requests without a token.
-    WhereNone,
+    IfMissing,
     /// All requests.
     Always,
 }
@@ -112,7 +112,7 @@ impl ProxyConfig {
 
 fn token_use(value: &Value) -> Result<TokenUse, String> {
     match as_bool(value) {
-        Ok(true) => Ok(TokenUse::WhereNone),
+        Ok(true) => Ok(TokenUse::IfMissing),
         Ok(false) => Ok(TokenUse::Never),
         Err(_) if as_string(value).is_ok_and(|text| text == "force") => Ok(TokenUse::Always),
         Err(_) => Err("must be true, false or \"force\"".to_owned()),
@@ -165,19 +165,19 @@ mod tests {
     use std::path::Path;
 
     use tenure_core::hcl;
-    use tenure_edge::config::keys::{Table, Takes, key, none};
+    use tenure_edge::config::keys::{KeyTable, ValueType, key, none};
 
     use super::*;
 
-    const TOP: Table = Table {
+    const TOP: KeyTable = KeyTable {
         stanza: "",
         about: "",
         keys: &[
-            key("cache", Takes::Stanza, none, ""),
-            key("api_proxy", Takes::Stanza, none, ""),
-            key("listener", Takes::Stanza, none, ""),
+            key("cache", ValueType::Stanza, none, ""),
+            key("api_proxy", ValueType::Stanza, none, ""),
+            key("listener", ValueType::Stanza, none, ""),
         ],
-        foreign: &[],
+        unsupported: &[],
     };
 
     fn read(text: &str) -> Result<(ProxyConfig, Vec<String>), ConfigError> {
@@ -190,19 +190,19 @@ mod tests {
     }
 
     #[test]
-    fn the_stanzas_of_the_tutorial_are_read() {
+    fn minimal_proxy_configuration_parses() {
         let text = "cache { use_auto_auth_token = true }\n\
                     listener \"tcp\" { address = \"127.0.0.1:8200\" require_request_header = true }";
         let text = text.replace("8200\" ", "8200\"\n");
         let (config, warnings) = read(&text).unwrap();
         assert!(config.caches && config.listeners[0].requires_header);
-        assert_eq!(config.token, TokenUse::WhereNone);
+        assert_eq!(config.token, TokenUse::IfMissing);
         assert_eq!(config.addresses(), ["http://127.0.0.1:8200"]);
         assert_eq!(warnings, Vec::<String>::new());
     }
 
     #[test]
-    fn listeners_say_what_they_may() {
+    fn listener_options_and_warnings() {
         let (config, warnings) = read(
             "api_proxy { use_auto_auth_token = \"force\" }\ncache {\n persist \"kubernetes\" { path = \"/x\" }\n}\n\
              listener \"tcp\" {\n address = \"0.0.0.0:1\"\n tls_disable = true\n role = \"metrics_only\"\n}\n\

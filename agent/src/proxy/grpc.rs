@@ -17,11 +17,11 @@ use tenure_client::{
 use tenure_edge::listen::RequestId;
 use tonic::Status;
 
-use super::http::json_without_token;
+use super::http::redact_json;
 use super::paths;
-use super::plan::Plan;
-use crate::cache::Ends;
-use crate::cache::kept::{Found, Held, LifeAt, PREFIX_BYTES, framed};
+use super::plan::RequestPlan;
+use crate::cache::Revocation;
+use crate::cache::response::{LeaseInfo, Leased, PREFIX_BYTES, TtlLocation, framed};
 
 const LOGIN: &str = proto::LoginRequest::METHOD;
 const CREATE_TOKEN: &str = proto::CreateTokenRequest::METHOD;
@@ -46,7 +46,7 @@ const WRITE_ID: u32 = 3;
 const GRANT_ID: u32 = 5;
 const CREATE_TOKEN_ID: u32 = 13;
 /// Name prefixes of read-only methods.
-const READING: [&str; 6] = ["Count", "Get", "List", "Lookup", "Read", "Scan"];
+const READ_ONLY_PREFIXES: [&str; 6] = ["Count", "Get", "List", "Lookup", "Read", "Scan"];
 
 /// Returns the API's unary methods. Any other method is treated as a stream.
 pub fn unary_methods() -> HashSet<String> {
@@ -65,7 +65,7 @@ pub fn unary_methods() -> HashSet<String> {
 }
 
 /// Returns the body's single message, unless it is compressed.
-fn message_of(body: &Bytes) -> Option<&[u8]> {
+fn single_message(body: &Bytes) -> Option<&[u8]> {
     let (prefix, message) = body.split_at_checked(PREFIX_BYTES)?;
     let [0, length @ ..] = prefix else {
         return None;
@@ -77,26 +77,26 @@ fn message_of(body: &Bytes) -> Option<&[u8]> {
 /// Inspects a call, and adds a request ID to a read that lacks one, since reads can create leases.
 /// Returns `None` unless the body is one uncompressed message, because the cluster might accept a
 /// body that the proxy cannot inspect.
-pub fn plan(request: &mut Request<Bytes>) -> Option<Plan> {
+pub fn plan(request: &mut Request<Bytes>) -> Option<RequestPlan> {
     let method = request.uri().path().to_owned();
     let name = method.rsplit('/').next().unwrap_or_default();
-    let mut plan = Plan {
-        repeatable: READING.iter().any(|verb| name.starts_with(verb)),
-        ..Plan::default()
+    let mut plan = RequestPlan {
+        repeatable: READ_ONLY_PREFIXES.iter().any(|verb| name.starts_with(verb)),
+        ..RequestPlan::default()
     };
     let body = request.body().clone();
-    let message = message_of(&body)?;
+    let message = single_message(&body)?;
     match method.as_str() {
-        READ => read(request, message, &mut plan),
+        READ => plan_read(request, message, &mut plan),
         _ => {
             // The cluster rejects an undecodable message itself.
-            let _ = look(&method, message, &body, &mut plan);
+            let _ = plan_by_method(&method, message, &body, &mut plan);
         }
     }
     Some(plan)
 }
 
-fn read(request: &mut Request<Bytes>, message: &[u8], plan: &mut Plan) {
+fn plan_read(request: &mut Request<Bytes>, message: &[u8], plan: &mut RequestPlan) {
     let Ok(call) = proto::ReadRequest::decode(message) else {
         return;
     };
@@ -109,102 +109,102 @@ fn read(request: &mut Request<Bytes>, message: &[u8], plan: &mut Plan) {
         *request.body_mut() = framed(&message).into();
     }
     let path = call.path.trim_matches('/');
-    plan.over_http = Some((Method::GET, format!("/v1/{path}")));
-    plan.tells_own_token = paths::tells_own_token(path);
-    if paths::may_be_kept(path) {
-        plan.kept_by = without_field(message, READ_ID);
+    plan.http_equivalent = Some((Method::GET, format!("/v1/{path}")));
+    plan.returns_own_token = paths::returns_own_token(path);
+    if paths::is_cacheable(path) {
+        plan.cache_body = without_field(message, READ_ID);
     }
 }
 
 /// Returns `message` without one field, leaving the other bytes unchanged.
 fn without_field(message: &[u8], number: u32) -> Option<Bytes> {
-    let (mut rest, mut kept) = (message, Vec::with_capacity(message.len()));
+    let (mut rest, mut remaining_fields) = (message, Vec::with_capacity(message.len()));
     while !rest.is_empty() {
         let before = rest;
-        let (found, kind) = decode_key(&mut rest).ok()?;
-        skip_field(kind, found, &mut rest, DecodeContext::default()).ok()?;
+        let (field_number, kind) = decode_key(&mut rest).ok()?;
+        skip_field(kind, field_number, &mut rest, DecodeContext::default()).ok()?;
         let field = before.get(..before.len() - rest.len())?;
-        if found != number {
-            kept.extend_from_slice(field);
+        if field_number != number {
+            remaining_fields.extend_from_slice(field);
         }
     }
-    Some(kept.into())
+    Some(remaining_fields.into())
 }
 
-fn look(
+fn plan_by_method(
     method: &str,
     message: &[u8],
     body: &Bytes,
-    plan: &mut Plan,
+    plan: &mut RequestPlan,
 ) -> Result<(), prost::DecodeError> {
-    let mut under = |id: String| plan.repeatable = !id.is_empty();
-    let mut posts = |path: &str| {
-        plan.over_http = Some((Method::POST, format!("/v1/{}", path.trim_end_matches('/'))))
+    let mut set_request_id = |id: String| plan.repeatable = !id.is_empty();
+    let mut set_http_path = |path: &str| {
+        plan.http_equivalent = Some((Method::POST, format!("/v1/{}", path.trim_end_matches('/'))))
     };
     match method {
         LOGIN => {
             let call = proto::LoginRequest::decode(message)?;
-            posts(&format!("auth/{}", call.path.trim_matches('/')));
-            (plan.is_login, plan.kept_by) = (true, Some(body.clone()));
+            set_http_path(&format!("auth/{}", call.path.trim_matches('/')));
+            (plan.is_login, plan.cache_body) = (true, Some(body.clone()));
         }
         CREATE_TOKEN => {
             let call = proto::CreateTokenRequest::decode(message)?;
-            under(call.request_id);
+            set_request_id(call.request_id);
             match call.orphan {
-                true => posts("auth/token/create-orphan"),
-                false => posts(&format!("auth/token/create/{}", call.role)),
+                true => set_http_path("auth/token/create-orphan"),
+                false => set_http_path(&format!("auth/token/create/{}", call.role)),
             }
-            plan.kept_by = without_field(message, CREATE_TOKEN_ID);
+            plan.cache_body = without_field(message, CREATE_TOKEN_ID);
         }
         GRANT => {
             let call = proto::GrantLeaseRequest::decode(message)?;
-            under(call.request_id);
-            posts(&format!("sys/leases/grant/{}", call.path));
-            plan.kept_by = without_field(message, GRANT_ID);
+            set_request_id(call.request_id);
+            set_http_path(&format!("sys/leases/grant/{}", call.path));
+            plan.cache_body = without_field(message, GRANT_ID);
         }
-        PATCH => under(proto::PatchRequest::decode(message)?.request_id),
-        MOUNT => under(proto::MountRequest::decode(message)?.request_id),
+        PATCH => set_request_id(proto::PatchRequest::decode(message)?.request_id),
+        MOUNT => set_request_id(proto::MountRequest::decode(message)?.request_id),
         WRITE => {
             let call = proto::WriteRequest::decode(message)?;
-            under(call.request_id);
+            set_request_id(call.request_id);
             let path = call.path.trim_matches('/');
-            posts(path);
-            if paths::may_be_kept(path) {
-                plan.kept_by = without_field(message, WRITE_ID);
+            set_http_path(path);
+            if paths::is_cacheable(path) {
+                plan.cache_body = without_field(message, WRITE_ID);
             }
             plan.is_login = paths::is_login(path);
-            plan.tells_own_token = paths::tells_own_token(path);
-            plan.ends = paths::ends(path, &call.data);
+            plan.returns_own_token = paths::returns_own_token(path);
+            plan.revocation = paths::revocation(path, &call.data);
         }
-        LOOKUP_SELF | RENEW_SELF => plan.tells_own_token = true,
+        LOOKUP_SELF | RENEW_SELF => plan.returns_own_token = true,
         REVOKE_SELF => {
-            posts("auth/token/revoke-self");
-            plan.ends = Some(Ends::OwnToken);
+            set_http_path("auth/token/revoke-self");
+            plan.revocation = Some(Revocation::OwnToken);
         }
         REVOKE_TOKEN => {
             let token = proto::RevokeTokenRequest::decode(message)?.token;
-            posts("auth/token/revoke");
-            plan.ends = Some(Ends::Token(Secret::new(token)));
+            set_http_path("auth/token/revoke");
+            plan.revocation = Some(Revocation::Token(Secret::new(token)));
         }
         REVOKE_ORPHAN => {
             let token = proto::RevokeOrphanRequest::decode(message)?.token;
-            posts("auth/token/revoke-orphan");
-            plan.ends = Some(Ends::Orphaning(Secret::new(token)));
+            set_http_path("auth/token/revoke-orphan");
+            plan.revocation = Some(Revocation::Orphaning(Secret::new(token)));
         }
         REVOKE_ACCESSOR => {
             let accessor = proto::RevokeAccessorRequest::decode(message)?.accessor;
-            posts("auth/token/revoke-accessor");
-            plan.ends = Some(Ends::Accessor(accessor));
+            set_http_path("auth/token/revoke-accessor");
+            plan.revocation = Some(Revocation::Accessor(accessor));
         }
         REVOKE_LEASE => {
             let id = proto::RevokeLeaseRequest::decode(message)?.lease_id;
-            posts("sys/leases/revoke");
-            plan.ends = Some(Ends::Lease(id));
+            set_http_path("sys/leases/revoke");
+            plan.revocation = Some(Revocation::Lease(id));
         }
         REVOKE_PREFIX => {
             let prefix = proto::RevokePrefixRequest::decode(message)?.prefix;
-            posts(&format!("sys/leases/revoke-prefix/{prefix}"));
-            plan.ends = Some(Ends::Prefix(prefix));
+            set_http_path(&format!("sys/leases/revoke-prefix/{prefix}"));
+            plan.revocation = Some(Revocation::Prefix(prefix));
         }
         _ => {}
     }
@@ -212,93 +212,93 @@ fn look(
 }
 
 /// Returns a response's gRPC status.
-pub fn status_of(answer: &Relayed) -> Option<Status> {
-    let trailers = answer.trailers.as_ref().and_then(Status::from_header_map);
-    trailers.or_else(|| Status::from_header_map(&answer.headers))
+pub fn response_status(response: &Relayed) -> Option<Status> {
+    let trailers = response.trailers.as_ref().and_then(Status::from_header_map);
+    trailers.or_else(|| Status::from_header_map(&response.headers))
 }
 
-fn lasting(seconds: i64) -> Option<proto::Duration> {
+fn proto_seconds(seconds: i64) -> Option<proto::Duration> {
     Some(proto::Duration { seconds, nanos: 0 })
 }
 
-fn auth_with(seconds: i64) -> Option<proto::Auth> {
+fn auth_with_ttl(seconds: i64) -> Option<proto::Auth> {
     Some(proto::Auth {
-        lease_duration: lasting(seconds),
+        lease_duration: proto_seconds(seconds),
         ..Default::default()
     })
 }
 
 /// Returns the renewable lease or token in a response.
-pub fn found(method: &str, answer: &Relayed) -> Option<Found> {
-    let message = message_of(&answer.body)?;
+pub fn lease_info(method: &str, response: &Relayed) -> Option<LeaseInfo> {
+    let message = single_message(&response.body)?;
     match method {
         LOGIN => {
             let auth = proto::LoginResponse::decode(message).ok()?.auth?;
             token(auth, |seconds| {
-                let auth = auth_with(seconds);
-                let said = proto::LoginResponse {
+                let auth = auth_with_ttl(seconds);
+                let ttl_override = proto::LoginResponse {
                     auth,
                     ..Default::default()
                 };
-                said.encode_to_vec()
+                ttl_override.encode_to_vec()
             })
         }
         CREATE_TOKEN => {
             let auth = proto::CreateTokenResponse::decode(message).ok()?.auth?;
             token(auth, |seconds| {
-                let auth = auth_with(seconds);
+                let auth = auth_with_ttl(seconds);
                 proto::CreateTokenResponse { auth }.encode_to_vec()
             })
         }
         READ => {
-            let answer = proto::ReadResponse::decode(message).ok()?;
-            let life = (answer.renewable, answer.lease_duration);
-            lease(answer.lease_id, life, |seconds| {
-                let said = proto::ReadResponse {
-                    lease_duration: lasting(seconds),
+            let response = proto::ReadResponse::decode(message).ok()?;
+            let ttl = (response.renewable, response.lease_duration);
+            lease(response.lease_id, ttl, |seconds| {
+                let ttl_override = proto::ReadResponse {
+                    lease_duration: proto_seconds(seconds),
                     ..Default::default()
                 };
-                said.encode_to_vec()
+                ttl_override.encode_to_vec()
             })
         }
         WRITE => {
-            let answer = proto::WriteResponse::decode(message).ok()?;
-            if let Some(auth) = answer.auth {
+            let response = proto::WriteResponse::decode(message).ok()?;
+            if let Some(auth) = response.auth {
                 return token(auth, |seconds| {
-                    let said = proto::WriteResponse {
-                        auth: auth_with(seconds),
+                    let ttl_override = proto::WriteResponse {
+                        auth: auth_with_ttl(seconds),
                         ..Default::default()
                     };
-                    said.encode_to_vec()
+                    ttl_override.encode_to_vec()
                 });
             }
-            let life = (answer.renewable, answer.lease_duration);
-            lease(answer.lease_id, life, |seconds| {
-                let said = proto::WriteResponse {
-                    lease_duration: lasting(seconds),
+            let ttl = (response.renewable, response.lease_duration);
+            lease(response.lease_id, ttl, |seconds| {
+                let ttl_override = proto::WriteResponse {
+                    lease_duration: proto_seconds(seconds),
                     ..Default::default()
                 };
-                said.encode_to_vec()
+                ttl_override.encode_to_vec()
             })
         }
         GRANT => {
-            let answer = proto::GrantLeaseResponse::decode(message).ok()?;
-            let life = (answer.renewable, answer.lease_duration);
-            lease(answer.lease_id, life, |seconds| {
-                let left = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
-                let said = proto::GrantLeaseResponse {
-                    lease_duration: lasting(seconds),
-                    expire_time: (SystemTime::now().checked_add(left)).map(Into::into),
+            let response = proto::GrantLeaseResponse::decode(message).ok()?;
+            let ttl = (response.renewable, response.lease_duration);
+            lease(response.lease_id, ttl, |seconds| {
+                let remaining = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
+                let ttl_override = proto::GrantLeaseResponse {
+                    lease_duration: proto_seconds(seconds),
+                    expire_time: (SystemTime::now().checked_add(remaining)).map(Into::into),
                     ..Default::default()
                 };
-                said.encode_to_vec()
+                ttl_override.encode_to_vec()
             })
         }
         _ => None,
     }
 }
 
-fn life_of(duration: Option<proto::Duration>) -> Option<Duration> {
+fn positive_ttl(duration: Option<proto::Duration>) -> Option<Duration> {
     let seconds = u64::try_from(duration?.seconds).ok()?;
     (seconds > 0).then(|| Duration::from_secs(seconds))
 }
@@ -306,77 +306,79 @@ fn life_of(duration: Option<proto::Duration>) -> Option<Duration> {
 fn lease(
     id: String,
     (renewable, duration): (bool, Option<proto::Duration>),
-    said: fn(i64) -> Vec<u8>,
-) -> Option<Found> {
-    let life = life_of(duration).filter(|_| renewable && !id.is_empty())?;
-    Some(Found {
-        held: Held::Lease { id },
-        life,
+    ttl_override: fn(i64) -> Vec<u8>,
+) -> Option<LeaseInfo> {
+    let ttl = positive_ttl(duration).filter(|_| renewable && !id.is_empty())?;
+    Some(LeaseInfo {
+        leased: Leased::Lease { id },
+        ttl,
         renewable: true,
-        life_at: LifeAt::Message(said),
+        ttl_location: TtlLocation::Message(ttl_override),
     })
 }
 
-fn token(auth: proto::Auth, said: fn(i64) -> Vec<u8>) -> Option<Found> {
-    let is_kept = auth.renewable && !auth.accessor.is_empty() && !auth.client_token.is_empty();
+fn token(auth: proto::Auth, ttl_override: fn(i64) -> Vec<u8>) -> Option<LeaseInfo> {
+    let is_cacheable = auth.renewable && !auth.accessor.is_empty() && !auth.client_token.is_empty();
     // Renewals would consume a use-limited token's uses.
-    let life = life_of(auth.lease_duration).filter(|_| is_kept && auth.num_uses.is_none())?;
-    Some(Found {
-        held: Held::Token {
+    let ttl =
+        positive_ttl(auth.lease_duration).filter(|_| is_cacheable && auth.num_uses.is_none())?;
+    Some(LeaseInfo {
+        leased: Leased::Token {
             token: Secret::new(auth.client_token),
             accessor: auth.accessor,
             is_orphan: auth.orphan,
         },
-        life,
+        ttl,
         renewable: true,
-        life_at: LifeAt::Message(said),
+        ttl_location: TtlLocation::Message(ttl_override),
     })
 }
 
 /// Removes the agent's token and accessor from a response, which callers must not see.
-pub fn without_token(method: &str, answer: &mut Relayed) {
-    let hidden = message_of(&answer.body).and_then(|message| hide(method, message));
-    if let Some(message) = hidden {
-        answer.body = framed(&message).into();
+pub fn redact_token(method: &str, response: &mut Relayed) {
+    let redacted =
+        single_message(&response.body).and_then(|message| redact_message(method, message));
+    if let Some(message) = redacted {
+        response.body = framed(&message).into();
     }
 }
 
-fn hide(method: &str, message: &[u8]) -> Option<Vec<u8>> {
-    let of_auth = |auth: &mut Option<proto::Auth>| {
+fn redact_message(method: &str, message: &[u8]) -> Option<Vec<u8>> {
+    let redact_auth = |auth: &mut Option<proto::Auth>| {
         if let Some(auth) = auth {
             auth.client_token.clear();
             auth.accessor.clear();
         }
     };
-    let of_data = |data: &mut Vec<u8>| {
+    let redact_data = |data: &mut Vec<u8>| {
         if serde_json::from_slice::<Value>(data).is_ok() {
-            *data = json_without_token(data).unwrap_or_default();
+            *data = redact_json(data).unwrap_or_default();
         }
     };
     Some(match method {
         LOOKUP_SELF => {
-            let mut answer = proto::LookupSelfResponse::decode(message).ok()?;
-            if let Some(token) = &mut answer.token {
+            let mut response = proto::LookupSelfResponse::decode(message).ok()?;
+            if let Some(token) = &mut response.token {
                 token.id.clear();
                 token.accessor.clear();
             }
-            answer.encode_to_vec()
+            response.encode_to_vec()
         }
         RENEW_SELF => {
-            let mut answer = proto::RenewSelfResponse::decode(message).ok()?;
-            of_auth(&mut answer.auth);
-            answer.encode_to_vec()
+            let mut response = proto::RenewSelfResponse::decode(message).ok()?;
+            redact_auth(&mut response.auth);
+            response.encode_to_vec()
         }
         READ => {
-            let mut answer = proto::ReadResponse::decode(message).ok()?;
-            of_data(&mut answer.data);
-            answer.encode_to_vec()
+            let mut response = proto::ReadResponse::decode(message).ok()?;
+            redact_data(&mut response.data);
+            response.encode_to_vec()
         }
         WRITE => {
-            let mut answer = proto::WriteResponse::decode(message).ok()?;
-            of_auth(&mut answer.auth);
-            of_data(&mut answer.data);
-            answer.encode_to_vec()
+            let mut response = proto::WriteResponse::decode(message).ok()?;
+            redact_auth(&mut response.auth);
+            redact_data(&mut response.data);
+            response.encode_to_vec()
         }
         _ => return None,
     })
@@ -387,14 +389,14 @@ mod tests {
     use http::{HeaderMap, StatusCode};
 
     use super::*;
-    use crate::cache::kept::Kept;
+    use crate::cache::response::CachedResponse;
 
     fn call<R: Rpc>(message: &R) -> Request<Bytes> {
         let body = framed(&message.encode_to_vec());
         Request::builder().uri(R::METHOD).body(body.into()).unwrap()
     }
 
-    fn read_of(path: &str, request_id: &str) -> (Plan, Request<Bytes>) {
+    fn plan_for_read(path: &str, request_id: &str) -> (RequestPlan, Request<Bytes>) {
         let mut request = call(&proto::ReadRequest {
             path: path.into(),
             request_id: request_id.into(),
@@ -404,21 +406,27 @@ mod tests {
     }
 
     #[test]
-    fn reads_that_differ_in_their_ids_are_one() {
-        let (one, sent) = read_of("database/creds/a", "1");
-        assert_eq!(one.kept_by, read_of("database/creds/a", "2").0.kept_by);
-        assert_ne!(one.kept_by, read_of("database/creds/b", "1").0.kept_by);
+    fn read_cache_key_ignores_request_id() {
+        let (one, sent) = plan_for_read("database/creds/a", "1");
+        assert_eq!(
+            one.cache_body,
+            plan_for_read("database/creds/a", "2").0.cache_body
+        );
+        assert_ne!(
+            one.cache_body,
+            plan_for_read("database/creds/b", "1").0.cache_body
+        );
         assert!(one.repeatable);
-        assert_eq!(sent.body(), read_of("database/creds/a", "1").1.body());
+        assert_eq!(sent.body(), plan_for_read("database/creds/a", "1").1.body());
         // A read without an ID gets one.
-        let (none, sent) = read_of("database/creds/a", "");
-        assert_eq!(none.kept_by, one.kept_by);
-        let sent = proto::ReadRequest::decode(message_of(sent.body()).unwrap()).unwrap();
+        let (none, sent) = plan_for_read("database/creds/a", "");
+        assert_eq!(none.cache_body, one.cache_body);
+        let sent = proto::ReadRequest::decode(single_message(sent.body()).unwrap()).unwrap();
         assert!(!sent.request_id.is_empty() && sent.path == "database/creds/a");
     }
 
     #[test]
-    fn writes_that_differ_in_their_ids_are_one() {
+    fn write_cache_key_ignores_request_id() {
         let keys = |id: &str, name: &str| {
             let calls = [
                 call(&proto::CreateTokenRequest {
@@ -437,7 +445,7 @@ mod tests {
                     ..Default::default()
                 }),
             ];
-            calls.map(|mut call| plan(&mut call).unwrap().kept_by.unwrap())
+            calls.map(|mut call| plan(&mut call).unwrap().cache_body.unwrap())
         };
         assert_eq!(keys("1", "a"), keys("2", "a"));
         for (one, other) in keys("1", "a").into_iter().zip(keys("1", "b")) {
@@ -446,15 +454,15 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_repeatable_by_their_ids() {
-        let of = |request_id: &str| {
+    fn writes_are_repeatable_only_with_a_request_id() {
+        let is_repeatable = |request_id: &str| {
             let message = proto::CreateTokenRequest {
                 request_id: request_id.into(),
                 ..Default::default()
             };
             plan(&mut call(&message)).unwrap().repeatable
         };
-        assert!(of("1") && !of(""));
+        assert!(is_repeatable("1") && !is_repeatable(""));
         let login = plan(&mut call(&proto::LoginRequest::default()));
         let list = plan(&mut call(&proto::ListLeasesRequest::default()));
         let renewal = plan(&mut call(&proto::RenewSelfRequest::default()));
@@ -462,7 +470,7 @@ mod tests {
         assert!(!renewal.unwrap().repeatable);
     }
 
-    fn answer(message: &impl Message) -> Relayed {
+    fn relayed(message: &impl Message) -> Relayed {
         Relayed {
             status: StatusCode::OK,
             headers: HeaderMap::new(),
@@ -473,31 +481,32 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_says_what_is_left_and_nothing_else_changes() {
-        let answer = answer(&proto::LoginResponse {
+    fn cache_hit_changes_only_the_ttl() {
+        let response = relayed(&proto::LoginResponse {
             auth: Some(proto::Auth {
                 client_token: "t".into(),
                 accessor: "a".into(),
                 renewable: true,
                 policies: vec!["p".into()],
-                lease_duration: lasting(3600),
+                lease_duration: proto_seconds(3600),
                 ..Default::default()
             }),
             warnings: vec!["w".into()],
         });
-        let found = found(LOGIN, &answer).unwrap();
-        assert_eq!(found.life, Duration::from_secs(3600));
-        let again = Kept::new(&answer, found.life_at).answer(Duration::from_secs(7));
-        let again = proto::LoginResponse::decode(message_of(&again.body).unwrap()).unwrap();
-        let auth = again.auth.unwrap();
-        assert_eq!(auth.lease_duration, lasting(7));
-        assert_eq!((auth.policies.len(), again.warnings.len()), (1, 1));
+        let info = lease_info(LOGIN, &response).unwrap();
+        assert_eq!(info.ttl, Duration::from_secs(3600));
+        let cached =
+            CachedResponse::new(&response, info.ttl_location).to_response(Duration::from_secs(7));
+        let cached = proto::LoginResponse::decode(single_message(&cached.body).unwrap()).unwrap();
+        let auth = cached.auth.unwrap();
+        assert_eq!(auth.lease_duration, proto_seconds(7));
+        assert_eq!((auth.policies.len(), cached.warnings.len()), (1, 1));
         assert_eq!(auth.client_token, "t");
     }
 
     #[test]
-    fn the_token_of_the_agent_is_not_shown() {
-        let mut answer = answer(&proto::LookupSelfResponse {
+    fn agent_token_is_redacted() {
+        let mut response = relayed(&proto::LookupSelfResponse {
             token: Some(proto::TokenInfo {
                 id: "canary".into(),
                 accessor: "canary".into(),
@@ -505,13 +514,13 @@ mod tests {
                 ..Default::default()
             }),
         });
-        without_token(LOOKUP_SELF, &mut answer);
-        let text = String::from_utf8_lossy(&answer.body);
+        redact_token(LOOKUP_SELF, &mut response);
+        let text = String::from_utf8_lossy(&response.body);
         assert!(!text.contains("canary") && text.contains('p'));
     }
 
     #[test]
-    fn what_cannot_be_looked_into_is_not_passed_on() {
+    fn uninspectable_body_is_not_forwarded() {
         for body in [&[1, 0, 0, 0, 0][..], &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0], &[]] {
             let mut request = call(&proto::LookupSelfRequest::default());
             assert!(plan(&mut request).is_some());
@@ -521,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_no_unary_methods() {
+    fn streams_are_not_unary_methods() {
         let unary = unary_methods();
         assert!(unary.contains(READ) && unary.contains(LOGIN));
         assert!(!unary.contains(proto::WatchRequest::METHOD));

@@ -10,15 +10,15 @@ use tenure_client::{REQUEST_ID_HEADER, Relayed, Secret};
 use tenure_edge::listen::RequestId;
 
 use super::paths;
-use super::plan::Plan;
-use crate::cache::kept::{Found, Held, LifeAt};
+use super::plan::RequestPlan;
+use crate::cache::response::{LeaseInfo, Leased, TtlLocation};
 
 /// Inspects a request, and adds a request ID if it may create a lease or token, so that a retry
 /// cannot create two.
-pub fn plan(request: &mut Request<Bytes>) -> Plan {
+pub fn plan(request: &mut Request<Bytes>) -> RequestPlan {
     let path = percent_decode_str(request.uri().path()).decode_utf8_lossy();
     let Some(path) = path.strip_prefix("/v1/") else {
-        return Plan::default();
+        return RequestPlan::default();
     };
     let path = path.trim_end_matches('/').to_owned();
     let reads = !matches!(
@@ -29,23 +29,23 @@ pub fn plan(request: &mut Request<Bytes>) -> Plan {
     let is_get = *request.method() == Method::GET;
     let headers = request.headers_mut();
     if !headers.contains_key(REQUEST_ID_HEADER)
-        && (is_get || writes && paths::makes_something(&path))
+        && (is_get || writes && paths::creates_credential(&path))
         && let Ok(id) = HeaderValue::from_str(&RequestId::next().to_string())
     {
         headers.insert(REQUEST_ID_HEADER, id);
     }
     let has_id = headers.contains_key(REQUEST_ID_HEADER);
-    let may_be_kept = (is_get || writes) && paths::may_be_kept(&path);
-    Plan {
+    let is_cacheable = (is_get || writes) && paths::is_cacheable(&path);
+    RequestPlan {
         repeatable: reads || writes && has_id && paths::takes_request_id(&path),
-        kept_by: may_be_kept.then(|| request.body().clone()),
+        cache_body: is_cacheable.then(|| request.body().clone()),
         is_login: writes && paths::is_login(&path),
-        ends: match writes {
-            true => paths::ends(&path, request.body()),
+        revocation: match writes {
+            true => paths::revocation(&path, request.body()),
             false => None,
         },
-        tells_own_token: paths::tells_own_token(&path),
-        over_http: None,
+        returns_own_token: paths::returns_own_token(&path),
+        http_equivalent: None,
     }
 }
 
@@ -79,12 +79,12 @@ struct Auth<'a> {
 }
 
 /// Returns the lease or token in a response.
-pub fn found(answer: &Relayed) -> Option<Found> {
-    let envelope: Envelope<'_> = serde_json::from_slice(&answer.body).ok()?;
+pub fn lease_info(response: &Relayed) -> Option<LeaseInfo> {
+    let envelope: Envelope<'_> = serde_json::from_slice(&response.body).ok()?;
     if envelope.wrap_info.is_some() {
         return None;
     }
-    let (held, renewable, seconds) = match envelope.auth {
+    let (leased, renewable, seconds) = match envelope.auth {
         Some(auth) => {
             let auth: Auth<'_> = serde_json::from_str(auth.get()).ok()?;
             let token = Secret::new(auth.client_token);
@@ -92,43 +92,43 @@ pub fn found(answer: &Relayed) -> Option<Found> {
             if auth.num_uses != 0 || token.is_empty() || auth.accessor.is_empty() {
                 return None;
             }
-            let held = Held::Token {
+            let leased = Leased::Token {
                 token,
                 accessor: auth.accessor,
                 is_orphan: auth.orphan,
             };
-            (held, auth.renewable, auth.lease_duration?)
+            (leased, auth.renewable, auth.lease_duration?)
         }
         None if !envelope.lease_id.is_empty() => {
             let id = envelope.lease_id;
             (
-                Held::Lease { id },
+                Leased::Lease { id },
                 envelope.renewable,
                 envelope.lease_duration?,
             )
         }
         None => return None,
     };
-    let life: u64 = seconds.get().parse().ok().filter(|life| *life > 0)?;
+    let ttl: u64 = seconds.get().parse().ok().filter(|ttl| *ttl > 0)?;
     // `seconds` borrows from the body, so the pointer difference is its offset.
-    let start = (seconds.get().as_ptr() as usize).checked_sub(answer.body.as_ptr() as usize)?;
-    Some(Found {
-        held,
+    let start = (seconds.get().as_ptr() as usize).checked_sub(response.body.as_ptr() as usize)?;
+    Some(LeaseInfo {
+        leased,
         renewable,
-        life: Duration::from_secs(life),
-        life_at: LifeAt::Json(start..start + seconds.get().len()),
+        ttl: Duration::from_secs(ttl),
+        ttl_location: TtlLocation::Json(start..start + seconds.get().len()),
     })
 }
 
 /// Removes the agent's token and accessor from a response, which callers must not see.
-pub fn without_token(answer: &mut Relayed) {
-    if let Some(body) = json_without_token(&answer.body) {
-        answer.body = body.into();
+pub fn redact_token(response: &mut Relayed) {
+    if let Some(body) = redact_json(&response.body) {
+        response.body = body.into();
     }
 }
 
 /// Redacts a JSON response envelope or its `data`. Returns `None` if `text` is not an object.
-pub fn json_without_token(text: &[u8]) -> Option<Vec<u8>> {
+pub fn redact_json(text: &[u8]) -> Option<Vec<u8>> {
     let mut value: Value = serde_json::from_slice(text).ok()?;
     let fields = value.as_object_mut()?;
     fields.remove("id");
@@ -149,9 +149,9 @@ mod tests {
     use http::{HeaderMap, StatusCode};
 
     use super::*;
-    use crate::cache::kept::Kept;
+    use crate::cache::response::CachedResponse;
 
-    fn answer(body: &'static str) -> Relayed {
+    fn relayed(body: &'static str) -> Relayed {
         Relayed {
             status: StatusCode::OK,
             headers: HeaderMap::new(),
@@ -162,23 +162,24 @@ mod tests {
     }
 
     /// Returns the body that a cache hit serves with seven seconds remaining.
-    fn later(body: &'static str) -> String {
-        let answer = answer(body);
-        let found = found(&answer).unwrap();
-        let again = Kept::new(&answer, found.life_at).answer(Duration::from_secs(7));
-        String::from_utf8(again.body.to_vec()).unwrap()
+    fn cached_body(body: &'static str) -> String {
+        let response = relayed(body);
+        let info = lease_info(&response).unwrap();
+        let cached =
+            CachedResponse::new(&response, info.ttl_location).to_response(Duration::from_secs(7));
+        String::from_utf8(cached.body.to_vec()).unwrap()
     }
 
     #[test]
-    fn a_hit_says_what_is_left_and_nothing_else_changes() {
+    fn cache_hit_changes_only_the_ttl() {
         assert_eq!(
-            later(
+            cached_body(
                 r#"{"request_id":"q", "lease_id":"a/b","renewable":true,"lease_duration": 3600,"data":{"n":1.10}}"#
             ),
             r#"{"request_id":"q", "lease_id":"a/b","renewable":true,"lease_duration": 7,"data":{"n":1.10}}"#
         );
         assert_eq!(
-            later(
+            cached_body(
                 r#"{"lease_id":"","lease_duration":0,"auth":{"client_token":"t","accessor":"a","renewable":true,"lease_duration":60}}"#
             ),
             r#"{"lease_id":"","lease_duration":0,"auth":{"client_token":"t","accessor":"a","renewable":true,"lease_duration":7}}"#
@@ -186,17 +187,17 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_renewed_says_so() {
+    fn non_renewable_responses_are_flagged() {
         for body in [
             r#"{"lease_id":"a","renewable":false,"lease_duration":60}"#,
             r#"{"auth":{"client_token":"t","accessor":"a","renewable":false,"lease_duration":60}}"#,
         ] {
-            assert!(!found(&answer(body)).unwrap().renewable, "{body}");
+            assert!(!lease_info(&relayed(body)).unwrap().renewable, "{body}");
         }
     }
 
     #[test]
-    fn what_has_no_life_to_follow_is_not_found() {
+    fn responses_without_a_trackable_lease_are_ignored() {
         for body in [
             r#"{"lease_id":"","renewable":false,"lease_duration":0,"data":{"a":1}}"#,
             r#"{"lease_id":"a","renewable":true,"lease_duration":0}"#,
@@ -206,13 +207,13 @@ mod tests {
             r#"{"errors":[]}"#,
             "",
         ] {
-            assert!(found(&answer(body)).is_none(), "{body}");
+            assert!(lease_info(&relayed(body)).is_none(), "{body}");
         }
     }
 
     #[test]
-    fn the_token_of_the_agent_is_not_shown() {
-        for (body, wanted) in [
+    fn agent_token_is_redacted() {
+        for (body, expected) in [
             (
                 r#"{"data":{"accessor":"canary","id":"canary","path":"p"}}"#,
                 r#"{"data":{"path":"p"}}"#,
@@ -222,26 +223,26 @@ mod tests {
                 r#"{"auth":{"accessor":"","client_token":"","renewable":true}}"#,
             ),
         ] {
-            let mut answer = answer(body);
-            without_token(&mut answer);
-            assert_eq!(answer.body, wanted);
+            let mut response = relayed(body);
+            redact_token(&mut response);
+            assert_eq!(response.body, expected);
         }
     }
 
     #[test]
-    fn what_makes_something_is_repeatable_by_its_id() {
-        let of = |method: &str, path: &str| {
+    fn creating_requests_get_an_id_and_are_repeatable() {
+        let check = |method: &str, path: &str| {
             let request = Request::builder().method(method).uri(path);
             let mut request = request.body(Bytes::new()).unwrap();
             let plan = plan(&mut request);
             let id = request.headers().contains_key(REQUEST_ID_HEADER);
             (plan.repeatable, id)
         };
-        assert_eq!(of("GET", "/v1/database/creds/a"), (true, true));
-        assert_eq!(of("LIST", "/v1/secret/metadata"), (true, false));
-        assert_eq!(of("POST", "/v1/auth/token/create"), (true, true));
-        assert_eq!(of("POST", "/v1/secret/data/a"), (false, false));
-        assert_eq!(of("POST", "/v1/auth/userpass/login/ann"), (false, false));
-        assert_eq!(of("DELETE", "/v1/secret/data/a"), (false, false));
+        assert_eq!(check("GET", "/v1/database/creds/a"), (true, true));
+        assert_eq!(check("LIST", "/v1/secret/metadata"), (true, false));
+        assert_eq!(check("POST", "/v1/auth/token/create"), (true, true));
+        assert_eq!(check("POST", "/v1/secret/data/a"), (false, false));
+        assert_eq!(check("POST", "/v1/auth/userpass/login/ann"), (false, false));
+        assert_eq!(check("DELETE", "/v1/secret/data/a"), (false, false));
     }
 }

@@ -10,7 +10,7 @@ use http_body_util::BodyExt;
 use tenure_client::{proto, remove_connection_headers};
 use tenure_edge::listen::{
     Applied, BodyBudget, BoxedService, ClientListener, Edge, HealthListener, ListenError, Methods,
-    Operators, Protocol, TlsReload, brings_file, refusal, serve_clients, serve_health,
+    OperatorMatcher, Protocol, TlsReload, error_status, is_upload, serve_clients, serve_health,
 };
 use tenure_edge::telemetry::Metrics;
 use tokio::task::JoinSet;
@@ -21,15 +21,15 @@ use tonic_health::server::HealthReporter;
 use tracing::{debug, info};
 
 use super::config::{AgentListener, ProxyConfig, TokenUse};
-use super::{LOG, Proxy, api, refusal as reply};
+use super::{LOG, Proxy, api, errors as reply};
 use crate::session::Sessions;
 
 /// The SSRF protection header, which web pages and redirects cannot set.
-const REQUEST: &str = "x-vault-request";
+const REQUEST_HEADER: &str = "x-vault-request";
 /// The snapshot endpoint, whose response is streamed.
 const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
 /// Streaming methods of the standard gRPC services.
-const STREAMS_OF_OTHERS: [&str; 3] = [
+const STANDARD_STREAMS: [&str; 3] = [
     "/grpc.health.v1.Health/Watch",
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
     "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
@@ -74,7 +74,7 @@ impl Listeners {
             let gate = Arc::new(Gate::new(listener, proxy, metrics, quit));
             let service = tower::service_fn(move |request| {
                 let gate = Arc::clone(&gate);
-                async move { Ok::<_, Infallible>(gate.answer(request).await) }
+                async move { Ok::<_, Infallible>(gate.handle(request).await) }
             });
             let socket = ClientListener::bind(&listener.edge).await?;
             info!(target: LOG, addr = %socket.address(), "starting listener");
@@ -105,7 +105,7 @@ impl Listeners {
     pub async fn serve(self, stop: CancellationToken) {
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(self.proxy.cache()).sweep(stop.clone()));
-        tasks.spawn(Arc::clone(self.proxy.cache()).follow(stop.clone()));
+        tasks.spawn(Arc::clone(self.proxy.cache()).process_events(stop.clone()));
         if self.caches {
             let (cache, sessions) = (self.proxy.cache(), self.proxy.0.sessions.clone());
             tasks.spawn(Arc::clone(cache).follow_sessions(sessions, stop.clone()));
@@ -119,7 +119,7 @@ impl Listeners {
         for listener in self.health {
             let (reporter, service) = tonic_health::server::health_reporter();
             let sessions = self.proxy.0.sessions.clone();
-            let reports = report(reporter, sessions, self.needs_session);
+            let reports = report_health(reporter, sessions, self.needs_session);
             let stopped = stop.clone();
             tasks.spawn(async move {
                 stopped.run_until_cancelled(reports).await;
@@ -135,7 +135,7 @@ impl Listeners {
 }
 
 /// Reports `SERVING` unless a session is required and missing.
-async fn report(reporter: HealthReporter, mut sessions: Sessions, needs_session: bool) {
+async fn report_health(reporter: HealthReporter, mut sessions: Sessions, needs_session: bool) {
     loop {
         let serves = !needs_session || sessions.borrow_and_update().is_some();
         let status = match serves {
@@ -154,7 +154,7 @@ fn edge(metrics: &Arc<Metrics>) -> Edge {
     let mut methods = Methods::default();
     // These are Tenure's own descriptors. A failure would only leave calls unnamed in the metrics.
     let _ = methods.add_descriptors(proto::FILE_DESCRIPTOR_SET);
-    for path in STREAMS_OF_OTHERS {
+    for path in STANDARD_STREAMS {
         methods.add_streamed(path);
     }
     methods.add("/grpc.health.v1.Health/Check");
@@ -166,8 +166,8 @@ fn edge(metrics: &Arc<Metrics>) -> Edge {
         metrics: Arc::clone(metrics),
         methods: Arc::new(methods),
         bodies: BodyBudget::default(),
-        operators: Operators::default(),
-        refuse_http: reply::over_http,
+        operators: OperatorMatcher::default(),
+        http_error: reply::http_error,
     }
 }
 
@@ -187,35 +187,35 @@ impl Gate {
         }
     }
 
-    async fn answer(&self, mut request: Request<Body>) -> Response<Body> {
+    async fn handle(&self, mut request: Request<Body>) -> Response<Body> {
         // Hop-by-hop headers do not reach the cluster, so they must not affect decisions here
         // either.
         remove_connection_headers(request.headers_mut());
-        let protocol = Protocol::of(&request);
-        if self.requires_header && !says_that_it_asks(request.headers()) {
+        let protocol = Protocol::from_request(&request);
+        if self.requires_header && !has_request_header(request.headers()) {
             let message = "missing 'X-Vault-Request' header";
             let reason = "MISSING_REQUEST_HEADER";
-            let status = refusal(Code::FailedPrecondition, reason, message, Applied::No);
-            return reply::response(protocol, reply::said(protocol, &status));
+            let status = error_status(Code::FailedPrecondition, reason, message, Applied::No);
+            return reply::response(protocol, reply::from_status(protocol, &status));
         }
         let path = request.uri().path();
-        let is_own = protocol == Protocol::Http && path.starts_with("/agent/");
+        let is_agent_api = protocol == Protocol::Http && path.starts_with("/agent/");
         if self.metrics_only && path != api::METRICS {
             let message = "this listener serves only metrics";
-            let status = refusal(Code::Unimplemented, "METRICS_ONLY", message, Applied::No);
-            return reply::response(protocol, reply::said(protocol, &status));
+            let status = error_status(Code::Unimplemented, "METRICS_ONLY", message, Applied::No);
+            return reply::response(protocol, reply::from_status(protocol, &status));
         }
-        if !is_own && self.is_stream(protocol, &request) {
+        if !is_agent_api && self.is_stream(protocol, &request) {
             return self.proxy.stream(request).await;
         }
-        let request = match whole(request).await {
+        let request = match read_body(request).await {
             Ok(request) => request,
-            Err(status) => return reply::response(protocol, reply::said(protocol, &status)),
+            Err(status) => return reply::response(protocol, reply::from_status(protocol, &status)),
         };
-        if is_own {
+        if is_agent_api {
             let cache = self.proxy.cache();
-            let answer = api::answer(&request, cache, &self.metrics, self.quit.as_ref());
-            return reply::response(protocol, answer);
+            let response = api::handle(&request, cache, &self.metrics, self.quit.as_ref());
+            return reply::response(protocol, response);
         }
         self.proxy.serve(request).await
     }
@@ -223,20 +223,20 @@ impl Gate {
     fn is_stream(&self, protocol: Protocol, request: &Request<Body>) -> bool {
         match protocol {
             Protocol::Grpc => !self.proxy.0.unary.contains(request.uri().path()),
-            Protocol::Http => brings_file(request) || request.uri().path() == SNAPSHOT,
+            Protocol::Http => is_upload(request) || request.uri().path() == SNAPSHOT,
         }
     }
 }
 
 /// As in Vault, the header must appear exactly once, with the value `true`.
-fn says_that_it_asks(headers: &HeaderMap) -> bool {
-    let mut said = headers.get_all(REQUEST).iter();
-    said.next().is_some_and(|value| value == "true") && said.next().is_none()
+fn has_request_header(headers: &HeaderMap) -> bool {
+    let mut values = headers.get_all(REQUEST_HEADER).iter();
+    values.next().is_some_and(|value| value == "true") && values.next().is_none()
 }
 
 /// Reads a request's size-limited body. Like the cluster, ignores the body of other methods than
 /// POST, PUT and PATCH.
-async fn whole(request: Request<Body>) -> Result<Request<Bytes>, Status> {
+async fn read_body(request: Request<Body>) -> Result<Request<Bytes>, Status> {
     let (head, body) = request.into_parts();
     let has_body = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
     let body = match has_body {
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_the_cluster_does_not_get_counts_for_nothing() {
+    async fn hop_by_hop_headers_are_ignored() {
         let metrics = Arc::new(Metrics::new());
         let client = Client::builder().address("http://127.0.0.1:1");
         let (_clients, clients) = watch::channel(client.build().unwrap());
@@ -272,7 +272,7 @@ mod tests {
             .header("connection", "content-type")
             .header("content-type", "application/grpc");
         // The cluster would not see the content type, so this is handled as HTTP, not gRPC.
-        let answer = gate.answer(request.body(Body::empty()).unwrap()).await;
-        assert_eq!(answer.status(), 412);
+        let response = gate.handle(request.body(Body::empty()).unwrap()).await;
+        assert_eq!(response.status(), 412);
     }
 }

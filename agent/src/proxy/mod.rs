@@ -3,15 +3,15 @@
 
 mod api;
 mod caching;
-mod caller;
 pub mod config;
+mod errors;
 mod grpc;
 mod http;
 mod keys;
 mod listener;
 mod paths;
 mod plan;
-mod refusal;
+mod request_token;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -28,17 +28,19 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Code, body::Body};
 use tracing::{Instrument, Span, debug, info};
 
-use self::caching::may_be_done;
-use self::caller::Caller;
+use self::caching::may_be_applied;
 use self::config::{ProxyConfig, TokenUse};
+pub(crate) use self::errors::http_status;
 pub use self::keys::TABLES;
 pub use self::listener::Listeners;
-use self::plan::Plan;
-pub(crate) use self::refusal::http_status;
-use crate::cache::{self, Cache, Key, Outcome, Turn, kept::X_CACHE, outcome_of};
+use self::plan::RequestPlan;
+use self::request_token::RequestToken;
+use crate::cache::{
+    self, Cache, FlightOutcome, FlightRole, Key, response::X_CACHE, wait_for_outcome,
+};
 use crate::lifetimes::Lifetimes;
 use crate::limits::{
-    FORWARD_MS_MAX, SHARED_CALLS_MAX, SHARED_WAITS_MAX, TEMPLATE_ANSWER_BYTES_MAX,
+    FORWARD_MS_MAX, SHARED_CALLS_MAX, SHARED_WAITS_MAX, TEMPLATE_RESPONSE_BYTES_MAX,
 };
 use crate::session::{Clients, Sessions};
 
@@ -58,44 +60,44 @@ struct Shared {
     sessions: Sessions,
     cache: Arc<Cache>,
     /// The mode for requests from listeners.
-    usual: Manner,
+    default_mode: ProxyMode,
     /// The unary gRPC methods.
     unary: HashSet<String>,
     /// Limits revocations that continue after their caller disconnects.
-    places: Arc<Semaphore>,
+    revocation_slots: Arc<Semaphore>,
 }
 
 /// How a request is proxied.
 #[derive(Clone, Copy, Debug)]
-struct Manner {
+struct ProxyMode {
     token: TokenUse,
     caches: bool,
     /// Whether non-renewable leases are tracked too, so that templates learn of their expiry.
-    follows_all: bool,
+    tracks_non_renewable: bool,
 }
 
 /// A request being proxied.
 struct Exchange {
     protocol: Protocol,
     request: Request<Bytes>,
-    plan: Plan,
-    caller: Caller,
+    plan: RequestPlan,
+    caller: RequestToken,
     /// The path and method to log. For gRPC, these are the HTTP equivalents if known.
     path: String,
     method: Method,
-    asked_at: Instant,
+    requested_at: Instant,
     until: Instant,
-    manner: Manner,
+    mode: ProxyMode,
     /// The cache keys of the request and of its path, if it is cacheable.
     keys: Option<(Key, Key)>,
 }
 
 /// A guard that a detached call holds, which limits the number of such calls.
-enum Hold {
+enum CallGuard {
     /// Other requests wait for this call.
-    Lead(cache::Lead),
+    Flight(cache::FlightGuard),
     /// The call is a revocation.
-    Place(OwnedSemaphorePermit),
+    Revocation(OwnedSemaphorePermit),
 }
 
 impl std::fmt::Debug for Proxy {
@@ -120,13 +122,13 @@ impl Proxy {
             clients,
             sessions,
             cache: Arc::new(Cache::new(metrics, lifetimes)?),
-            usual: Manner {
+            default_mode: ProxyMode {
                 token: config.token,
                 caches: config.caches,
-                follows_all: false,
+                tracks_non_renewable: false,
             },
             unary: grpc::unary_methods(),
-            places: Arc::new(Semaphore::new(SHARED_CALLS_MAX)),
+            revocation_slots: Arc::new(Semaphore::new(SHARED_CALLS_MAX)),
         })))
     }
 
@@ -137,30 +139,30 @@ impl Proxy {
 
     /// Subscribes to the lease IDs and token accessors from [`Self::execute_internal`] that have
     /// expired or been revoked.
-    pub fn lease_ends(&self) -> broadcast::Receiver<Arc<str>> {
-        self.0.cache.lease_ends()
+    pub fn lease_terminations(&self) -> broadcast::Receiver<Arc<str>> {
+        self.0.cache.lease_terminations()
     }
 
     /// Executes one of the agent's own `/v1/…` requests, with the auto-auth token unless it has
     /// one. It always uses the cache, so that templates share leases with other clients.
-    pub async fn answer(&self, request: Request<Bytes>) -> Response<Bytes> {
-        let manner = Manner {
-            token: TokenUse::WhereNone,
+    pub async fn execute_internal(&self, request: Request<Bytes>) -> Response<Bytes> {
+        let mode = ProxyMode {
+            token: TokenUse::IfMissing,
             caches: true,
-            follows_all: true,
+            tracks_non_renewable: true,
         };
-        let response = self.carry_out(request, manner).await.into_response();
+        let response = self.execute(request, mode).await.into_response();
         let (head, body) = response.into_parts();
-        match Limited::new(body, TEMPLATE_ANSWER_BYTES_MAX)
+        match Limited::new(body, TEMPLATE_RESPONSE_BYTES_MAX)
             .collect()
             .await
         {
             Ok(body) => Response::from_parts(head, body.to_bytes()),
             Err(_) => {
                 let message = "the response is too large or was interrupted";
-                let refused = refusal::json(StatusCode::BAD_GATEWAY, message);
-                let mut response = Response::new(refused.body);
-                *response.status_mut() = refused.status;
+                let error_response = errors::json(StatusCode::BAD_GATEWAY, message);
+                let mut response = Response::new(error_response.body);
+                *response.status_mut() = error_response.status;
                 response
             }
         }
@@ -168,105 +170,106 @@ impl Proxy {
 
     /// Serves a request whose body has been read.
     async fn serve(&self, request: Request<Bytes>) -> Response<Body> {
-        let protocol = Protocol::of(&request);
-        let answer = self.carry_out(request, self.0.usual).await;
-        refusal::response(protocol, answer)
+        let protocol = Protocol::from_request(&request);
+        let relayed_response = self.execute(request, self.0.default_mode).await;
+        errors::response(protocol, relayed_response)
     }
 
     /// Forwards a request with a streaming body or response.
     async fn stream(&self, mut request: Request<Body>) -> Response<Body> {
-        let protocol = Protocol::of(&request);
+        let protocol = Protocol::from_request(&request);
         let (path, method) = (
-            paths::logged(request.uri().path()),
+            paths::redact_for_log(request.uri().path()),
             request.method().clone(),
         );
-        self.receive(&mut request, self.0.usual.token, (&path, &method));
+        self.select_token(&mut request, self.0.default_mode.token, (&path, &method));
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
         match client.relay_stream(request).await {
             Ok(mut response) => {
                 if protocol == Protocol::Http {
-                    let code = refusal::code_of(response.status());
+                    let code = errors::metrics_code(response.status());
                     response.extensions_mut().insert(code);
                 }
                 response
             }
             Err(error) => {
-                let refused = refusal::said(protocol, &refusal::unanswered(&error));
-                refusal::response(protocol, refused)
+                let error_response =
+                    errors::from_status(protocol, &errors::cluster_unreachable(&error));
+                errors::response(protocol, error_response)
             }
         }
     }
 
     /// Logs a request and selects its token, setting the auto-auth token's header if needed.
-    fn receive<T>(
+    fn select_token<T>(
         &self,
         request: &mut Request<T>,
         token: TokenUse,
         (path, method): (&str, &Method),
-    ) -> Caller {
+    ) -> RequestToken {
         info!(target: LOG, path, %method, "received request");
-        let own = caller::own_token(request.headers());
+        let own = request_token::own_token(request.headers());
         let session = match (token, &own) {
-            (TokenUse::Never, _) | (TokenUse::WhereNone, Some(_)) => None,
-            (TokenUse::WhereNone, None) | (TokenUse::Always, _) => self.0.sessions.borrow().clone(),
+            (TokenUse::Never, _) | (TokenUse::IfMissing, Some(_)) => None,
+            (TokenUse::IfMissing, None) | (TokenUse::Always, _) => self.0.sessions.borrow().clone(),
         };
         match (session, own) {
             (Some(session), _) => {
                 debug!(target: LOG, path, %method, "using auto auth token");
-                caller::show(request.headers_mut(), &session.token);
-                Caller::Agent(session)
+                request_token::set_token(request.headers_mut(), &session.token);
+                RequestToken::Agent(session)
             }
             (None, Some(_)) if token == TokenUse::Always => {
-                caller::hide(request.headers_mut());
-                Caller::Nobody
+                request_token::remove_token(request.headers_mut());
+                RequestToken::Anonymous
             }
-            (None, Some(own)) => Caller::Own(own),
-            (None, None) => Caller::Nobody,
+            (None, Some(own)) => RequestToken::Own(own),
+            (None, None) => RequestToken::Anonymous,
         }
     }
 
-    async fn carry_out(&self, mut request: Request<Bytes>, manner: Manner) -> Relayed {
-        let protocol = Protocol::of(&request);
+    async fn execute(&self, mut request: Request<Bytes>, mode: ProxyMode) -> Relayed {
+        let protocol = Protocol::from_request(&request);
         // Disable compression, because the proxy inspects responses.
         request.headers_mut().remove("accept-encoding");
         request.headers_mut().remove("grpc-accept-encoding");
         let plan = match protocol {
             Protocol::Grpc => match grpc::plan(&mut request) {
                 Some(plan) => plan,
-                None => return refusal::compressed(),
+                None => return errors::compressed(),
             },
             Protocol::Http => http::plan(&mut request),
         };
-        let (path, method) = match &plan.over_http {
-            Some((method, path)) => (paths::logged(path), method.clone()),
+        let (path, method) = match &plan.http_equivalent {
+            Some((method, path)) => (paths::redact_for_log(path), method.clone()),
             None => (
-                paths::logged(request.uri().path()),
+                paths::redact_for_log(request.uri().path()),
                 request.method().clone(),
             ),
         };
-        let caller = self.receive(&mut request, manner.token, (&path, &method));
-        if plan.tells_own_token && caller.is_agent() {
+        let caller = self.select_token(&mut request, mode.token, (&path, &method));
+        if plan.returns_own_token && caller.is_agent() {
             // Unwrapping the response would reveal the agent's token.
             request.headers_mut().remove(WRAP_TTL);
         }
         let deadline = request.extensions().get::<Deadline>();
-        let asked_at = Instant::now();
-        let latest = asked_at + Duration::from_millis(FORWARD_MS_MAX);
+        let requested_at = Instant::now();
+        let latest = requested_at + Duration::from_millis(FORWARD_MS_MAX);
         let mut exchange = Exchange {
             protocol,
-            asked_at,
+            requested_at,
             until: deadline.map_or(latest, |deadline| deadline.0.min(latest)),
             request,
             plan,
             caller,
             path,
             method,
-            manner,
+            mode,
             keys: None,
         };
-        if manner.caches {
-            exchange.keys = self.keys_of(&exchange);
+        if mode.caches {
+            exchange.keys = self.cache_keys(&exchange);
         }
         self.resolve(exchange).await
     }
@@ -275,81 +278,98 @@ impl Proxy {
         let exchange = Arc::new(exchange);
         let Some((key, path_key)) = exchange.keys else {
             // Revoked entries must be evicted even if the caller disconnects.
-            if exchange.plan.ends.is_some()
-                && let Ok(place) = Arc::clone(&self.0.places).try_acquire_owned()
+            if exchange.plan.revocation.is_some()
+                && let Ok(permit) = Arc::clone(&self.0.revocation_slots).try_acquire_owned()
             {
-                return self.undisturbed(exchange, Hold::Place(place)).await;
+                return self
+                    .run_detached(exchange, CallGuard::Revocation(permit))
+                    .await;
             }
             return self.forward(&exchange).await;
         };
         for _ in 0..SHARED_WAITS_MAX {
-            if let Some(answer) = self.0.cache.find(&key) {
+            if let Some(relayed_response) = self.0.cache.find(&key) {
                 debug!(target: cache::LOG, path = exchange.path, "returning cached response");
-                return answer;
+                return relayed_response;
             }
-            match self.0.cache.sharing.turn(key, path_key) {
-                Turn::First(lead) => return self.undisturbed(exchange, Hold::Lead(lead)).await,
-                Turn::Wait(call) => match timeout_at(exchange.until, outcome_of(call)).await {
-                    Ok(Outcome::Kept | Outcome::Failed) => {}
-                    Ok(Outcome::Plain) | Err(_) => break,
-                },
-                Turn::Alone => break,
+            match self.0.cache.sharing.join(key, path_key) {
+                FlightRole::First(flight) => {
+                    return self.run_detached(exchange, CallGuard::Flight(flight)).await;
+                }
+                FlightRole::Wait(call) => {
+                    match timeout_at(exchange.until, wait_for_outcome(call)).await {
+                        Ok(FlightOutcome::Cached | FlightOutcome::Failed) => {}
+                        Ok(FlightOutcome::Uncacheable) | Err(_) => break,
+                    }
+                }
+                FlightRole::Unshared => break,
             }
         }
-        let answer = self.forward(&exchange).await;
-        self.keep(&exchange, &answer);
-        answer
+        let relayed_response = self.forward(&exchange).await;
+        self.cache_response(&exchange, &relayed_response);
+        relayed_response
     }
 
     /// Runs a call in its own task, so that it continues if the caller disconnects.
-    async fn undisturbed(&self, exchange: Arc<Exchange>, hold: Hold) -> Relayed {
+    async fn run_detached(&self, exchange: Arc<Exchange>, guard: CallGuard) -> Relayed {
         let (proxy, protocol) = (self.clone(), exchange.protocol);
         let call = async move {
-            let answer = proxy.forward(&exchange).await;
-            match hold {
-                Hold::Lead(lead) => lead.done(proxy.keep(&exchange, &answer)),
-                Hold::Place(place) => drop(place),
+            let relayed_response = proxy.forward(&exchange).await;
+            match guard {
+                CallGuard::Flight(flight) => {
+                    flight.done(proxy.cache_response(&exchange, &relayed_response))
+                }
+                CallGuard::Revocation(permit) => drop(permit),
             }
-            answer
+            relayed_response
         };
-        let answer = tokio::spawn(call.instrument(Span::current())).await;
-        answer.unwrap_or_else(|_| {
+        let relayed_response = tokio::spawn(call.instrument(Span::current())).await;
+        relayed_response.unwrap_or_else(|_| {
             let message = "the request was aborted";
-            let status =
-                tenure_edge::listen::refusal(Code::Internal, "INTERNAL", message, Applied::Maybe);
-            refusal::said(protocol, &status)
+            let status = tenure_edge::listen::error_status(
+                Code::Internal,
+                "INTERNAL",
+                message,
+                Applied::Maybe,
+            );
+            errors::from_status(protocol, &status)
         })
     }
 
     /// Forwards a request, and evicts the entries that it revoked.
     async fn forward(&self, exchange: &Exchange) -> Relayed {
         let (path, method) = (&exchange.path, &exchange.method);
-        if exchange.manner.caches {
+        if exchange.mode.caches {
             debug!(target: cache::LOG, path, %method, "forwarding request");
         }
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
-        let left = exchange.until.saturating_duration_since(Instant::now());
-        let relayed = client.relay(&exchange.request, exchange.plan.repeatable, left);
-        let unanswered = |error| refusal::said(exchange.protocol, &refusal::unanswered(&error));
-        let mut answer = relayed.await.unwrap_or_else(unanswered);
-        if let Some(ends) = &exchange.plan.ends
-            && may_be_done(exchange.protocol, &answer)
+        let remaining = exchange.until.saturating_duration_since(Instant::now());
+        let relayed = client.relay(&exchange.request, exchange.plan.repeatable, remaining);
+        let to_response =
+            |error| errors::from_status(exchange.protocol, &errors::cluster_unreachable(&error));
+        let mut relayed_response = relayed.await.unwrap_or_else(to_response);
+        if let Some(revocation) = &exchange.plan.revocation
+            && may_be_applied(exchange.protocol, &relayed_response)
         {
-            self.0.cache.end(ends, exchange.caller.token());
+            self.0
+                .cache
+                .evict_revoked(revocation, exchange.caller.token());
         }
-        if exchange.plan.tells_own_token && exchange.caller.agents_token_is_in(&answer.body) {
+        if exchange.plan.returns_own_token
+            && exchange.caller.leaks_agent_token(&relayed_response.body)
+        {
             match exchange.protocol {
                 Protocol::Grpc => {
-                    grpc::without_token(exchange.request.uri().path(), &mut answer);
+                    grpc::redact_token(exchange.request.uri().path(), &mut relayed_response);
                 }
-                Protocol::Http => http::without_token(&mut answer),
+                Protocol::Http => http::redact_token(&mut relayed_response),
             }
         }
-        if exchange.manner.caches {
+        if exchange.mode.caches {
             let miss = HeaderValue::from_static("MISS");
-            answer.headers.insert(X_CACHE, miss);
+            relayed_response.headers.insert(X_CACHE, miss);
         }
-        answer
+        relayed_response
     }
 }

@@ -4,16 +4,16 @@
 use serde_json::Value;
 use tenure_client::Secret;
 
-use crate::cache::Ends;
+use crate::cache::Revocation;
 use crate::limits::LOGGED_PATH_BYTES_MAX;
 
 /// Returns whether a response from `path` may be cached if it has a lease or token. Renewals,
 /// lookups and single-use responses may not.
-pub fn may_be_kept(path: &str) -> bool {
+pub fn is_cacheable(path: &str) -> bool {
     match path.split_once('/') {
         Some(("sys", rest)) => rest.starts_with("leases/grant/"),
         Some(("auth", rest)) => match rest.strip_prefix("token/") {
-            Some(of_tokens) => is_create(of_tokens),
+            Some(operation) => is_create(operation),
             None => true,
         },
         _ => true,
@@ -29,12 +29,12 @@ pub fn takes_request_id(path: &str) -> bool {
     }
 }
 
-fn is_create(of_tokens: &str) -> bool {
-    of_tokens == "create" || of_tokens == "create-orphan" || of_tokens.starts_with("create/")
+fn is_create(operation: &str) -> bool {
+    operation == "create" || operation == "create-orphan" || operation.starts_with("create/")
 }
 
 /// Returns whether a write to `path` creates a token or lease, so that the proxy adds a request ID.
-pub fn makes_something(path: &str) -> bool {
+pub fn creates_credential(path: &str) -> bool {
     takes_request_id(path) && (path.starts_with("sys/") || path.starts_with("auth/"))
 }
 
@@ -48,7 +48,7 @@ pub fn is_login(path: &str) -> bool {
 
 /// Returns whether the response may contain the request's own token. `lookup` does if no token is
 /// given.
-pub fn tells_own_token(path: &str) -> bool {
+pub fn returns_own_token(path: &str) -> bool {
     matches!(
         path,
         "auth/token/lookup-self" | "auth/token/lookup" | "auth/token/renew-self"
@@ -56,7 +56,7 @@ pub fn tells_own_token(path: &str) -> bool {
 }
 
 /// Returns what a write to `path` revokes.
-pub fn ends(path: &str, body: &[u8]) -> Option<Ends> {
+pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
     let field = |name: &str| {
         let fields: Value = serde_json::from_slice(body).ok()?;
         Some(fields.get(name)?.as_str()?.to_owned())
@@ -68,32 +68,32 @@ pub fn ends(path: &str, body: &[u8]) -> Option<Ends> {
     if let Some(rest) = leases {
         let (verb, rest) = rest.split_once('/').unwrap_or((rest, ""));
         return match (verb, rest) {
-            ("revoke", "") => field("lease_id").map(Ends::Lease),
-            ("revoke", id) => Some(Ends::Lease(id.to_owned())),
+            ("revoke", "") => field("lease_id").map(Revocation::Lease),
+            ("revoke", id) => Some(Revocation::Lease(id.to_owned())),
             ("revoke-prefix" | "revoke-force", prefix) if !prefix.is_empty() => {
-                Some(Ends::Prefix(prefix.to_owned()))
+                Some(Revocation::Prefix(prefix.to_owned()))
             }
             _ => None,
         };
     }
     match path.strip_prefix("auth/token/")? {
-        "revoke" => field("token").map(|token| Ends::Token(Secret::new(token))),
-        "revoke-self" => Some(Ends::OwnToken),
-        "revoke-accessor" => field("accessor").map(Ends::Accessor),
-        "revoke-orphan" => field("token").map(|token| Ends::Orphaning(Secret::new(token))),
+        "revoke" => field("token").map(|token| Revocation::Token(Secret::new(token))),
+        "revoke-self" => Some(Revocation::OwnToken),
+        "revoke-accessor" => field("accessor").map(Revocation::Accessor),
+        "revoke-orphan" => field("token").map(|token| Revocation::Orphaning(Secret::new(token))),
         _ => None,
     }
 }
 
 /// Returns `path` with anything that looks like a token redacted. Older clients put tokens in
 /// paths.
-pub fn logged(path: &str) -> String {
+pub fn redact_for_log(path: &str) -> String {
     const TOKENS: [&str; 5] = ["hvs.", "hvb.", "hvr.", "s.", "b."];
     let is_token = |segment: &&str| {
-        let of_tokens = TOKENS.iter().any(|prefix| segment.starts_with(prefix));
-        of_tokens && segment.len() > 20
+        let token_like = TOKENS.iter().any(|prefix| segment.starts_with(prefix));
+        token_like && segment.len() > 20
     };
-    let of_tokens =
+    let token_like =
         path.starts_with("/v1/auth/token/") && !path.starts_with("/v1/auth/token/create");
     let segments = path
         .split('/')
@@ -101,14 +101,14 @@ pub fn logged(path: &str) -> String {
         .enumerate()
         .map(|(at, segment)| {
             // Under `auth/token/`, segments after the operation are tokens.
-            match is_token(&segment) || of_tokens && at > 4 {
+            match is_token(&segment) || token_like && at > 4 {
                 true => "…",
                 false => segment,
             }
         });
-    let mut logged = segments.collect::<Vec<_>>().join("/");
-    logged.truncate(logged.floor_char_boundary(LOGGED_PATH_BYTES_MAX));
-    logged
+    let mut redacted = segments.collect::<Vec<_>>().join("/");
+    redacted.truncate(redacted.floor_char_boundary(LOGGED_PATH_BYTES_MAX));
+    redacted
 }
 
 #[cfg(test)]
@@ -116,39 +116,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_renews_or_is_given_once_is_never_kept() {
+    fn renewals_and_single_use_responses_are_not_cacheable() {
         for path in [
             "auth/token/renew-self",
             "auth/token/lookup-self",
             "sys/leases/renew",
             "sys/wrapping/unwrap",
         ] {
-            assert!(!may_be_kept(path), "{path}");
+            assert!(!is_cacheable(path), "{path}");
         }
         for path in ["aws/creds/a", "auth/token/create/role", "auth/a/b/login/c"] {
-            assert!(may_be_kept(path), "{path}");
+            assert!(is_cacheable(path), "{path}");
         }
     }
 
     #[test]
-    fn lookups_may_tell_the_token_they_are_made_with() {
+    fn lookups_may_return_their_own_token() {
         for path in ["lookup", "lookup-self", "renew-self"] {
-            assert!(tells_own_token(&format!("auth/token/{path}")), "{path}");
+            assert!(returns_own_token(&format!("auth/token/{path}")), "{path}");
         }
-        assert!(!tells_own_token("auth/token/create"));
+        assert!(!returns_own_token("auth/token/create"));
     }
 
     #[test]
-    fn logins_are_known_by_their_paths() {
+    fn logins_are_recognized_by_path() {
         assert!(is_login("auth/userpass/login/ann") && is_login("auth/team/a/login"));
         assert!(!is_login("auth/token/login") && !is_login("secret/login"));
         assert!(!is_login("auth/login/users/ann"));
     }
 
     #[test]
-    fn revocations_are_found_under_all_their_names() {
-        let said = |path: &str, body: &str| format!("{:?}", ends(path, body.as_bytes()));
-        for (path, body, wanted) in [
+    fn revocations_are_recognized_on_all_paths() {
+        let describe = |path: &str, body: &str| format!("{:?}", revocation(path, body.as_bytes()));
+        for (path, body, expected) in [
             (
                 "sys/leases/revoke",
                 r#"{"lease_id":"a/b"}"#,
@@ -166,21 +166,21 @@ mod tests {
             ("auth/token/revoke", "{}", "None"),
             ("sys/mounts/aws", "", "None"),
         ] {
-            assert_eq!(said(path, body), wanted, "{path}");
+            assert_eq!(describe(path, body), expected, "{path}");
         }
-        let shown = said("auth/token/revoke", r#"{"token":"hvs.canary"}"#);
-        assert!(shown.starts_with("Some(Token") && !shown.contains("canary"));
+        let description = describe("auth/token/revoke", r#"{"token":"hvs.canary"}"#);
+        assert!(description.starts_with("Some(Token") && !description.contains("canary"));
     }
 
     #[test]
     fn tokens_in_paths_are_not_logged() {
-        for (path, wanted) in [
+        for (path, expected) in [
             ("/v1/aws/creds/a", "/v1/aws/creds/a"),
             ("/v1/auth/token/lookup/mine", "/v1/auth/token/lookup/…"),
             ("/v1/auth/token/create/role", "/v1/auth/token/create/role"),
             ("/v1/x/hvs.CANARYcanaryCANARYcanary", "/v1/x/…"),
         ] {
-            assert_eq!(logged(path), wanted);
+            assert_eq!(redact_for_log(path), expected);
         }
     }
 }

@@ -3,21 +3,21 @@
 use bytes::Bytes;
 use http::Method;
 
-use crate::cache::Ends;
+use crate::cache::Revocation;
 
 /// How the proxy handles a request.
 #[derive(Debug, Default)]
-pub struct Plan {
+pub struct RequestPlan {
     /// Whether it is safe to retry.
     pub repeatable: bool,
     /// The body bytes that go into the cache key, if the request is cacheable.
-    pub kept_by: Option<Bytes>,
+    pub cache_body: Option<Bytes>,
     /// Whether it is a login, which ignores the request's token.
     pub is_login: bool,
     /// What it revokes.
-    pub ends: Option<Ends>,
+    pub revocation: Option<Revocation>,
     /// The equivalent HTTP method and path (`/v1/…`) of a gRPC call.
-    pub over_http: Option<(Method, String)>,
+    pub http_equivalent: Option<(Method, String)>,
     /// Whether its response contains the request's own token.
-    pub tells_own_token: bool,
+    pub returns_own_token: bool,
 }

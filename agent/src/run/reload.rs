@@ -15,7 +15,7 @@ use crate::config::{AgentConfig, Options};
 use crate::template::config::TemplateConfig;
 
 /// The state needed for reloading.
-pub(super) struct Reload {
+pub(super) struct Reloader {
     pub options: Options,
     /// The current configuration. Its templates are those from startup; reloaded ones go to
     /// `templates`.
@@ -24,16 +24,16 @@ pub(super) struct Reload {
     pub clients: watch::Sender<Client>,
     pub templates: watch::Sender<TemplateConfig>,
     /// Modification times of the cluster client's certificate files.
-    pub written: Vec<Option<SystemTime>>,
+    pub certificate_mtimes: Vec<Option<SystemTime>>,
     /// The listeners' certificates.
     pub certificates: Vec<TlsReload>,
 }
 
-impl Reload {
+impl Reloader {
     /// Reloads everything and logs the result.
     pub(super) async fn run(&mut self) {
         match self.read().await {
-            Ok(new) => self.take(new),
+            Ok(new) => self.apply(new),
             Err(error) => {
                 tracing::error!(target: "tenure_agent::agent", %error, "failed to reload the configuration; keeping the previous one");
             }
@@ -43,19 +43,19 @@ impl Reload {
                 tracing::error!(target: "tenure_agent::agent", %error, "failed to reload a listener's certificate; keeping the previous one");
             }
         }
-        self.call_anew();
+        self.rebuild_client();
     }
 
     /// Rebuilds the client if its certificate files changed, since they can be rotated without a
     /// SIGHUP.
-    pub(super) fn look(&mut self) {
-        if self.written != self.config.cluster.certificates_written() {
-            self.call_anew();
+    pub(super) fn check_certificates(&mut self) {
+        if self.certificate_mtimes != self.config.cluster.certificate_mtimes() {
+            self.rebuild_client();
         }
     }
 
-    fn call_anew(&mut self) {
-        self.written = self.config.cluster.certificates_written();
+    fn rebuild_client(&mut self) {
+        self.certificate_mtimes = self.config.cluster.certificate_mtimes();
         match self.config.cluster.client() {
             Ok(client) => {
                 self.clients.send_replace(client);
@@ -69,7 +69,7 @@ impl Reload {
 
     async fn read(&self) -> Result<AgentConfig, ConfigError> {
         let options = self.options.clone();
-        let read = move || AgentConfig::load(&options, &Environment::of_process());
+        let read = move || AgentConfig::load(&options, &Environment::from_process());
         let read = tokio::task::spawn_blocking(read).await;
         read.unwrap_or(Err(ConfigError::Missing {
             key: "-config",
@@ -77,7 +77,7 @@ impl Reload {
         }))
     }
 
-    fn take(&mut self, new: AgentConfig) {
+    fn apply(&mut self, new: AgentConfig) {
         for warning in &new.warnings {
             tracing::warn!(target: "tenure_agent::config", "{warning}");
         }
@@ -95,7 +95,7 @@ impl Reload {
 /// Returns the changed settings that require a restart.
 fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
     // Compare the `Debug` output, which covers everything except secrets.
-    let shown = |of: &dyn std::fmt::Debug| format!("{of:?}");
+    let debug = |value: &dyn std::fmt::Debug| format!("{value:?}");
     [
         ("log_format", old.log.format != new.log.format),
         ("pid_file", old.pid_file != new.pid_file),
@@ -106,11 +106,11 @@ fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
         ("auto_auth", old.auto_auth != new.auto_auth),
         (
             "listener, cache, api_proxy",
-            shown(&old.proxy) != shown(&new.proxy),
+            debug(&old.proxy) != debug(&new.proxy),
         ),
         (
             "env_template, exec",
-            shown(&old.template.variables) != shown(&new.template.variables)
+            debug(&old.template.variables) != debug(&new.template.variables)
                 || old.template.exec != new.template.exec,
         ),
     ]

@@ -4,22 +4,28 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tenure_edge::config::defaults::SECOND;
-use tenure_edge::config::keys::{PATH, TEXT, Table, Takes, key, needed, no, none};
+use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, needed, no, none};
 use tenure_edge::config::{ConfigError, PERMISSION_BITS, Section, as_string};
 
 /// The allowed range of `wrap_ttl`.
-pub(crate) const WRAP_TTL: Takes = Takes::Duration(SECOND, Duration::from_secs(32 * 86_400));
+pub(crate) const WRAP_TTL: ValueType =
+    ValueType::Duration(SECOND, Duration::from_secs(32 * 86_400));
 /// Default mode of a token file: readable by the agent's user and group, as in Vault.
-const MODE: u32 = 0o640;
+const DEFAULT_MODE: u32 = 0o640;
 
 /// `auto_auth { sink … }`.
-pub const SINK: Table = Table {
+pub const SINK: KeyTable = KeyTable {
     stanza: "auto_auth: sink",
     about: "Writes each new token to a destination: `sink \"file\" { … }` or `sink { type = \
          \"file\" … }`. If both wrapping and encryption are set, the token is wrapped first \
          and then encrypted.",
     keys: &[
-        key("config", Takes::Stanza, needed, "File settings; see below."),
+        key(
+            "config",
+            ValueType::Stanza,
+            needed,
+            "File settings; see below.",
+        ),
         key(
             "wrap_ttl",
             WRAP_TTL,
@@ -29,7 +35,7 @@ pub const SINK: Table = Table {
         ),
         key(
             "dh_type",
-            Takes::Text("`curve25519`"),
+            ValueType::Text("`curve25519`"),
             none,
             "Encrypt the token to the service's public key, with X25519 and AES-256-GCM: \
              `{\"curve25519_public_key\": …, \"nonce\": …, \"encrypted_payload\": …}`.",
@@ -43,7 +49,7 @@ pub const SINK: Table = Table {
         ),
         key(
             "derive_key",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Derive the encryption key from the shared secret and both public keys \
              (HKDF-SHA256). Recommended, but older readers do not support it.",
@@ -56,17 +62,17 @@ pub const SINK: Table = Table {
         ),
         key(
             "aad_env_var",
-            Takes::Text("environment variable name"),
+            ValueType::Text("environment variable name"),
             none,
             "Environment variable that contains the additional authenticated data. \
              Overrides `aad`.",
         ),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// `sink "file" { config … }`.
-pub const FILE: Table = Table {
+pub const FILE: KeyTable = KeyTable {
     stanza: "sink \"file\": config",
     about: "Writes the token to a file. The file is replaced atomically, so readers see either \
          the old or the new token.",
@@ -79,24 +85,24 @@ pub const FILE: Table = Table {
         ),
         key(
             "mode",
-            Takes::Text("[file mode](agent-templates.md#file-modes), such as `\"0640\"`"),
+            ValueType::Text("[file mode](agent-templates.md#file-modes), such as `\"0640\"`"),
             || "0640".into(),
             "Mode of the file.",
         ),
         key(
             "owner",
-            Takes::Number(0, u32::MAX as u64),
+            ValueType::Number(0, u32::MAX as u64),
             || "the agent's user".into(),
             "User ID of the file's owner.",
         ),
         key(
             "group",
-            Takes::Number(0, u32::MAX as u64),
+            ValueType::Number(0, u32::MAX as u64),
             || "the agent's group".into(),
             "Group ID of the file.",
         ),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// The configuration of one sink.
@@ -187,7 +193,7 @@ impl FileConfig {
         section.finish(warnings)?;
         Ok(Self {
             path: path.value,
-            mode: mode.unwrap_or(MODE),
+            mode: mode.unwrap_or(DEFAULT_MODE),
             owner,
             group,
         })

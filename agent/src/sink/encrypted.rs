@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     /// Decrypts as a reader that follows Vault's documentation would.
-    fn open(reader: &PrivateKey, derives_key: bool, aad: &str, text: &str) -> Option<String> {
+    fn decrypt(reader: &PrivateKey, derives_key: bool, aad: &str, text: &str) -> Option<String> {
         let envelope: serde_json::Value = serde_json::from_str(text).unwrap();
         let part = |name: &str| STANDARD.decode(envelope[name].as_str().unwrap()).unwrap();
         let theirs = part("curve25519_public_key");
@@ -108,18 +108,18 @@ mod tests {
         let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key.unwrap()).unwrap());
         let nonce = Nonce::try_assume_unique_for_key(&part("nonce")).unwrap();
         let mut payload = part("encrypted_payload");
-        let opened = cipher.open_in_place(nonce, Aad::from(aad.as_bytes()), &mut payload);
-        Some(String::from_utf8(opened.ok()?.to_vec()).unwrap())
+        let decrypted = cipher.open_in_place(nonce, Aad::from(aad.as_bytes()), &mut payload);
+        Some(String::from_utf8(decrypted.ok()?.to_vec()).unwrap())
     }
 
     #[test]
-    fn the_reader_opens_it_and_nobody_else() {
-        let folder = tempfile::tempdir().unwrap();
+    fn only_the_intended_reader_can_decrypt() {
+        let dir = tempfile::tempdir().unwrap();
         let (reader, other) = (
             PrivateKey::generate(&X25519).unwrap(),
             PrivateKey::generate(&X25519).unwrap(),
         );
-        let path = folder.path().join("key.json");
+        let path = dir.path().join("key.json");
         let public = STANDARD.encode(reader.compute_public_key().unwrap());
         std::fs::write(&path, json!({"curve25519_public_key": public}).to_string()).unwrap();
         for derives_key in [false, true] {
@@ -130,10 +130,10 @@ mod tests {
             };
             let text = encrypt(&config, &Secret::new("hvs.canary")).unwrap();
             assert!(!text.expose().contains("canary"));
-            let opened = |by, aad| open(by, derives_key, aad, text.expose());
-            assert_eq!(opened(&reader, "app").as_deref(), Some("hvs.canary"));
-            assert_eq!(opened(&reader, "web"), None);
-            assert_eq!(opened(&other, "app"), None);
+            let decrypted = |key, aad| decrypt(key, derives_key, aad, text.expose());
+            assert_eq!(decrypted(&reader, "app").as_deref(), Some("hvs.canary"));
+            assert_eq!(decrypted(&reader, "web"), None);
+            assert_eq!(decrypted(&other, "app"), None);
         }
         for bad in ["", "{}", r#"{"curve25519_public_key": "AAAA"}"#] {
             std::fs::write(&path, bad).unwrap();

@@ -30,10 +30,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_exchanged_with_its_mode_and_nothing_is_left() {
-        let folder = tempfile::tempdir().unwrap();
+    fn token_file_is_replaced_with_its_mode_and_no_leftovers() {
+        let dir = tempfile::tempdir().unwrap();
         let file = FileConfig {
-            path: folder.path().join("token"),
+            path: dir.path().join("token"),
             mode: 0o604,
             owner: None,
             group: None,
@@ -44,11 +44,11 @@ mod tests {
             assert_eq!(fs::read_to_string(&file.path).unwrap(), text);
             assert_eq!(fs::metadata(&file.path).unwrap().mode() & 0o777, 0o604);
         }
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
-        let nowhere = FileConfig {
-            path: folder.path().join("no/token"),
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        let missing_dir = FileConfig {
+            path: dir.path().join("no/token"),
             ..file
         };
-        assert!(check(&nowhere).is_err() && write(&nowhere, "x").is_err());
+        assert!(check(&missing_dir).is_err() && write(&missing_dir, "x").is_err());
     }
 }

@@ -8,20 +8,20 @@ mod server;
 use tenure_client::proto::WrapInfo;
 use tenure_client::{Client, Secret};
 
-pub(crate) use self::server::Server;
+pub(crate) use self::server::SinkServer;
 
 /// A token that auto-auth publishes to the sinks.
 #[derive(Debug)]
-pub(crate) struct Issued {
+pub(crate) struct SinkToken {
     /// The token, or its wrap info as JSON.
     pub text: Secret,
     /// A client with the token, and its accessor. `None` if the token is already wrapped.
-    pub holder: Option<(Client, String)>,
+    pub authenticated: Option<(Client, String)>,
 }
 
 /// Returns wrap info as JSON, in Vault Agent's format. `wrapped_accessor` is the wrapped token's
 /// accessor.
-pub(crate) fn wrap_info_text(info: &WrapInfo, wrapped_accessor: &str) -> Secret {
+pub(crate) fn wrap_info_json(info: &WrapInfo, wrapped_accessor: &str) -> Secret {
     let text = serde_json::json!({
         "token": info.token,
         "accessor": info.accessor,

@@ -9,47 +9,47 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::config::SinkConfig;
-use super::{Issued, encrypted, file, wrap_info_text};
+use super::{SinkToken, encrypted, file, wrap_info_json};
 use crate::limits::{SINK_RETRY_MS_MAX, SINK_RETRY_MS_MIN};
 use crate::wait::Backoff;
 
 /// Log target of the file sink.
-const FILE: &str = "tenure_agent::sink::file";
+const FILE_LOG: &str = "tenure_agent::sink::file";
 
 /// One sink. A blocking write cannot be cancelled, so `newest` stops an old token from overwriting
 /// a newer one.
-struct Place {
+struct Sink {
     config: SinkConfig,
     /// Sequence number of the newest token written. Locked during a write.
     newest: Mutex<u64>,
 }
 
 /// The task that writes tokens to all sinks.
-pub(crate) struct Server {
-    sinks: Vec<Arc<Place>>,
-    issued: watch::Receiver<Option<Arc<Issued>>>,
+pub(crate) struct SinkServer {
+    sinks: Vec<Arc<Sink>>,
+    issued: watch::Receiver<Option<Arc<SinkToken>>>,
 }
 
-impl Server {
+impl SinkServer {
     /// Creates the server, after checking that every file is writable.
     ///
     /// # Errors
     /// A file is not writable. The message names it.
     pub(crate) fn new(
         sinks: &[SinkConfig],
-        issued: watch::Receiver<Option<Arc<Issued>>>,
+        issued: watch::Receiver<Option<Arc<SinkToken>>>,
     ) -> Result<Self, String> {
         for sink in sinks {
             let path = sink.file.path.display();
-            tracing::info!(target: FILE, "creating file sink");
+            tracing::info!(target: FILE_LOG, "creating file sink");
             file::check(&sink.file).map_err(|error| format!("{path}: {error}"))?;
-            tracing::info!(target: FILE, %path, "file sink configured");
+            tracing::info!(target: FILE_LOG, %path, "file sink configured");
         }
-        let place = |config: &SinkConfig| Place {
+        let new_sink = |config: &SinkConfig| Sink {
             config: config.clone(),
             newest: Mutex::default(),
         };
-        let sinks = sinks.iter().map(place).map(Arc::new).collect();
+        let sinks = sinks.iter().map(new_sink).map(Arc::new).collect();
         Ok(Self { sinks, issued })
     }
 
@@ -64,7 +64,11 @@ impl Server {
             number += 1;
             let mut writing = JoinSet::new();
             for sink in &self.sinks {
-                writing.spawn(keep_writing(Arc::clone(sink), Arc::clone(&issued), number));
+                writing.spawn(write_with_retries(
+                    Arc::clone(sink),
+                    Arc::clone(&issued),
+                    number,
+                ));
             }
             tokio::select! {
                 () = async { while writing.join_next().await.is_some() {} } => {
@@ -82,7 +86,7 @@ impl Server {
     }
 }
 
-async fn keep_writing(sink: Arc<Place>, issued: Arc<Issued>, number: u64) {
+async fn write_with_retries(sink: Arc<Sink>, issued: Arc<SinkToken>, number: u64) {
     let mut backoff = Backoff::new(
         Duration::from_millis(SINK_RETRY_MS_MIN),
         Duration::from_millis(SINK_RETRY_MS_MAX),
@@ -90,7 +94,7 @@ async fn keep_writing(sink: Arc<Place>, issued: Arc<Issued>, number: u64) {
     loop {
         let path = sink.config.file.path.display();
         match write(&sink, &issued, number).await {
-            Ok(()) => return tracing::info!(target: FILE, %path, "token written"),
+            Ok(()) => return tracing::info!(target: FILE_LOG, %path, "token written"),
             Err(problem) => {
                 let wait = backoff.next();
                 tracing::error!(
@@ -103,13 +107,13 @@ async fn keep_writing(sink: Arc<Place>, issued: Arc<Issued>, number: u64) {
     }
 }
 
-async fn write(sink: &Arc<Place>, issued: &Issued, number: u64) -> Result<(), String> {
-    let text = match (sink.config.wrap_ttl, &issued.holder) {
+async fn write(sink: &Arc<Sink>, issued: &SinkToken, number: u64) -> Result<(), String> {
+    let text = match (sink.config.wrap_ttl, &issued.authenticated) {
         (Some(ttl), Some((client, accessor))) => {
             let data = serde_json::json!({"token": issued.text.expose()}).to_string();
             let info = client.wrap_data(ttl, data.into_bytes()).await;
             let info = info.map_err(|error| format!("error wrapping the token: {error}"))?;
-            wrap_info_text(&info, accessor)
+            wrap_info_json(&info, accessor)
         }
         _ => issued.text.clone(),
     };

@@ -14,9 +14,9 @@ use tokio::signal::unix::{Signal as Signals, SignalKind, signal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::command::{end_group, group_of};
+use super::command::{process_group_id, signal_group};
 use super::config::Exec;
-use crate::limits::EXEC_END_MS_MAX;
+use crate::limits::EXEC_STOP_MS_MAX;
 
 /// The rendered environment variables. They are published only once all are available.
 pub(super) type Variables = BTreeMap<String, OsString>;
@@ -24,7 +24,7 @@ pub(super) type Variables = BTreeMap<String, OsString>;
 const LOG: &str = "tenure_agent::exec::server";
 
 /// Signals forwarded to the child, and whether each requests termination.
-const PASSED: [(Signal, bool); 8] = [
+const FORWARDED_SIGNALS: [(Signal, bool); 8] = [
     (Signal::HUP, false),
     (Signal::USR1, false),
     (Signal::USR2, false),
@@ -41,8 +41,8 @@ pub(super) async fn supervise(
     mut variables: watch::Receiver<Option<Variables>>,
     stop: CancellationToken,
 ) -> Result<i32, String> {
-    let mut signals =
-        Passed::new().map_err(|error| format!("failed to install signal handlers: {error}"))?;
+    let mut signals = ForwardedSignals::new()
+        .map_err(|error| format!("failed to install signal handlers: {error}"))?;
     loop {
         let current = tokio::select! {
             () = stop.cancelled() => return Ok(0),
@@ -54,15 +54,15 @@ pub(super) async fn supervise(
         variables.mark_unchanged();
         let mut child = start(&exec, current)?;
         tracing::info!(target: LOG, "started the child process: pid={}", child.id().unwrap_or_default());
-        let ended = tokio::select! {
-            ended = watch(&mut child, &mut signals, &stop) => Some(ended),
+        let exited = tokio::select! {
+            exited = watch(&mut child, &mut signals, &stop) => Some(exited),
             () = changed(&mut variables, exec.restarts) => None,
         };
-        match ended {
-            Some(ended) => return ended,
+        match exited {
+            Some(exited) => return exited,
             None => {
                 tracing::info!(target: LOG, "an environment variable changed; restarting the child process");
-                end(&mut child, Some(exec.stop_signal)).await?;
+                terminate(&mut child, Some(exec.stop_signal)).await?;
             }
         }
     }
@@ -89,64 +89,68 @@ async fn changed(variables: &mut watch::Receiver<Option<Variables>>, restarts: b
 /// Forwards signals until the child exits.
 async fn watch(
     child: &mut Child,
-    signals: &mut Passed,
+    signals: &mut ForwardedSignals,
     stop: &CancellationToken,
 ) -> Result<i32, String> {
-    let mut told = false;
+    let mut termination_sent = false;
     loop {
-        let group = group_of(child);
+        let group = process_group_id(child);
         tokio::select! {
-            status = child.wait() => return status.map(code).map_err(|error| error.to_string()),
-            (signal, ends) = signals.next() => {
-                end_group(group, signal);
-                told |= ends;
+            status = child.wait() => return status.map(exit_code).map_err(|error| error.to_string()),
+            (signal, terminates) = signals.next() => {
+                signal_group(group, signal);
+                termination_sent |= terminates;
             }
             () = stop.cancelled() => {
                 // The signal that stopped the agent may not have been forwarded yet.
-                while let Some((signal, ends)) = signals.next().now_or_never() {
-                    end_group(group, signal);
-                    told |= ends;
+                while let Some((signal, terminates)) = signals.next().now_or_never() {
+                    signal_group(group, signal);
+                    termination_sent |= terminates;
                 }
-                return end(child, (!told).then_some(Signal::TERM)).await;
+                return terminate(child, (!termination_sent).then_some(Signal::TERM)).await;
             }
         }
     }
 }
 
 /// Sends `signal` and waits for the child to exit, killing it after a timeout.
-async fn end(child: &mut Child, signal: Option<Signal>) -> Result<i32, String> {
-    let group = group_of(child);
+async fn terminate(child: &mut Child, signal: Option<Signal>) -> Result<i32, String> {
+    let group = process_group_id(child);
     if let Some(signal) = signal {
-        end_group(group, signal);
+        signal_group(group, signal);
     }
-    let time = Duration::from_millis(EXEC_END_MS_MAX);
+    let time = Duration::from_millis(EXEC_STOP_MS_MAX);
     let status = match tokio::time::timeout(time, child.wait()).await {
         Ok(status) => status,
         Err(_) => {
             tracing::warn!(target: LOG, "the child process did not exit within {} s; killing it", time.as_secs());
-            end_group(group, Signal::KILL);
+            signal_group(group, Signal::KILL);
             child.wait().await
         }
     };
-    status.map(code).map_err(|error| error.to_string())
+    status.map(exit_code).map_err(|error| error.to_string())
 }
 
 /// Returns the exit code, or 128 plus the signal number, as shells do.
-fn code(status: ExitStatus) -> i32 {
+fn exit_code(status: ExitStatus) -> i32 {
     let by_signal = || status.signal().map(|signal| 128 + signal);
     status.code().or_else(by_signal).unwrap_or(1)
 }
 
-struct Passed(Vec<(Signal, bool, Signals)>);
+struct ForwardedSignals(Vec<(Signal, bool, Signals)>);
 
-impl Passed {
+impl ForwardedSignals {
     fn new() -> std::io::Result<Self> {
-        let one = |(number, ends): (Signal, bool)| {
-            Ok((number, ends, signal(SignalKind::from_raw(number.as_raw()))?))
+        let listen = |(number, terminates): (Signal, bool)| {
+            Ok((
+                number,
+                terminates,
+                signal(SignalKind::from_raw(number.as_raw()))?,
+            ))
         };
-        PASSED
+        FORWARDED_SIGNALS
             .into_iter()
-            .map(one)
+            .map(listen)
             .collect::<Result<_, _>>()
             .map(Self)
     }
@@ -154,9 +158,9 @@ impl Passed {
     /// Returns the next signal, and whether it requests termination.
     async fn next(&mut self) -> (Signal, bool) {
         std::future::poll_fn(|context| {
-            for (number, ends, signals) in &mut self.0 {
+            for (number, terminates, signals) in &mut self.0 {
                 if signals.poll_recv(context).is_ready() {
-                    return std::task::Poll::Ready((*number, *ends));
+                    return std::task::Poll::Ready((*number, *terminates));
                 }
             }
             std::task::Poll::Pending

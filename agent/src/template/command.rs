@@ -10,7 +10,7 @@ use tokio::process::{Child, Command as Process};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     words: Vec<String>,
-    time: Duration,
+    timeout: Duration,
 }
 
 /// A running command. Its whole process group is killed on drop.
@@ -21,27 +21,27 @@ struct Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        end_group(self.group, Signal::KILL);
+        signal_group(self.group, Signal::KILL);
     }
 }
 
 /// Sends a signal to a process group.
-pub(super) fn end_group(group: Option<Pid>, signal: Signal) {
+pub(super) fn signal_group(group: Option<Pid>, signal: Signal) {
     if let Some(group) = group {
         // The group may already have exited.
         let _ = kill_process_group(group, signal);
     }
 }
 
-pub(super) fn group_of(child: &Child) -> Option<Pid> {
+pub(super) fn process_group_id(child: &Child) -> Option<Pid> {
     let id = child.id().and_then(|id| i32::try_from(id).ok());
     id.and_then(Pid::from_raw)
 }
 
 impl Command {
     /// Creates a command from a program with its arguments, and a timeout.
-    pub fn new(words: Vec<String>, time: Duration) -> Self {
-        Self { words, time }
+    pub fn new(words: Vec<String>, timeout: Duration) -> Self {
+        Self { words, timeout }
     }
 
     /// Returns the program's name for logs. Arguments are omitted because they may be secrets.
@@ -70,13 +70,13 @@ impl Command {
         let child = process
             .spawn()
             .map_err(|error| format!("failed to start: {error}"))?;
-        let group = group_of(&child);
+        let group = process_group_id(&child);
         let mut running = Running { child, group };
-        let ended = tokio::time::timeout(self.time, running.child.wait()).await;
-        let status = ended.map_err(|_| {
+        let result = tokio::time::timeout(self.timeout, running.child.wait()).await;
+        let status = result.map_err(|_| {
             format!(
                 "did not exit within {} s, and was killed",
-                self.time.as_secs()
+                self.timeout.as_secs()
             )
         })?;
         // Leave any daemons that it started running.
@@ -95,13 +95,13 @@ impl Command {
 mod tests {
     use super::*;
 
-    fn shell(text: &str, time: Duration) -> Command {
+    fn shell(text: &str, timeout: Duration) -> Command {
         let words = ["sh", "-c", text].map(str::to_owned);
-        Command::new(words.to_vec(), time)
+        Command::new(words.to_vec(), timeout)
     }
 
     #[tokio::test]
-    async fn a_command_tells_how_it_ended_and_not_what_it_wrote() {
+    async fn error_has_exit_status_but_no_output() {
         let long = Duration::from_secs(30);
         assert_eq!(shell("exit 0", long).run().await, Ok(()));
         let failed = shell("echo canary >&2; exit 3", long).run().await;
@@ -117,18 +117,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_that_hangs_is_killed_with_all_that_it_started() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("pid");
+    async fn hung_command_is_killed_with_its_process_group() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("pid");
         let text = format!("sleep 60 & echo $! > {}; wait", file.display());
-        let ended = shell(&text, Duration::from_secs(1)).run().await;
-        assert!(ended.unwrap_err().contains("was killed"));
+        let result = shell(&text, Duration::from_secs(1)).run().await;
+        assert!(result.unwrap_err().contains("was killed"));
         let pid = std::fs::read_to_string(&file).unwrap();
         let state = || std::fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
-        let by = std::time::Instant::now() + Duration::from_secs(10);
+        let deadline = std::time::Instant::now() + Duration::from_secs(10);
         while state().is_ok_and(|state| !state.contains(") Z ")) {
             assert!(
-                std::time::Instant::now() < by,
+                std::time::Instant::now() < deadline,
                 "the process is still running"
             );
             tokio::time::sleep(Duration::from_millis(20)).await;

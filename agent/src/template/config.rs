@@ -6,12 +6,12 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tenure_core::hcl::NodeKind;
 use tenure_edge::config::{
-    ConfigError, MODE_BITS, Section, Set, Value, as_bool, as_group, as_string, as_user,
+    ConfigError, Configured, MODE_BITS, Section, Value, as_bool, as_group, as_string, as_user,
 };
 
 use super::command::Command;
 use super::keys;
-use super::language::Rules;
+use super::language::TemplateOptions;
 use crate::limits::{TEMPLATE_COMMAND_MS, TEMPLATE_CONNECTIONS, TEMPLATE_INTERVAL_MS};
 
 /// The configuration of all templates.
@@ -20,7 +20,7 @@ pub struct TemplateConfig {
     /// `template`.
     pub files: Vec<FileTemplate>,
     /// `env_template`: environment variables for the `exec` child process.
-    pub variables: Vec<(String, Body)>,
+    pub variables: Vec<(String, TemplateBody)>,
     /// `exec`.
     pub exec: Option<Exec>,
     /// `template_config`.
@@ -29,29 +29,29 @@ pub struct TemplateConfig {
 
 /// The settings shared by `template` and `env_template`.
 #[derive(Clone, Debug)]
-pub struct Body {
+pub struct TemplateBody {
     /// `source` or `contents`.
-    pub text: Text,
+    pub text: TemplateSource,
     /// Parsing and evaluation options.
-    pub rules: Rules,
+    pub rules: TemplateOptions,
     /// `error_fatal`: whether its errors may stop the agent.
     pub fatal: bool,
 }
 
 /// The source of a template's text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Text {
+pub enum TemplateSource {
     /// `source`.
     File(PathBuf),
     /// `contents`.
-    Here(String),
+    Inline(String),
 }
 
 /// `template`.
 #[derive(Clone, Debug)]
 pub struct FileTemplate {
     /// The template.
-    pub body: Body,
+    pub body: TemplateBody,
     /// `destination` and its related keys.
     pub file: Destination,
     /// `command` or `exec`.
@@ -66,7 +66,7 @@ pub struct Destination {
     /// `destination`.
     pub path: PathBuf,
     /// `create_dest_dirs`.
-    pub with_folder: bool,
+    pub create_dirs: bool,
     /// `perms`.
     pub mode: Option<u32>,
     /// `user`.
@@ -166,7 +166,7 @@ impl TemplateConfig {
     }
 }
 
-fn value<T>(set: Option<Set<T>>) -> Option<T> {
+fn value<T>(set: Option<Configured<T>>) -> Option<T> {
     set.map(|set| set.value)
 }
 
@@ -174,37 +174,37 @@ fn path(value: &Value) -> Result<PathBuf, String> {
     as_string(value).map(PathBuf::from)
 }
 
-fn flag(section: &mut Section, key: &str, usual: bool) -> Result<bool, ConfigError> {
-    Ok(value(section.parse(key, as_bool)?).unwrap_or(usual))
+fn flag(section: &mut Section, key: &str, default_value: bool) -> Result<bool, ConfigError> {
+    Ok(value(section.parse(key, as_bool)?).unwrap_or(default_value))
 }
 
-fn texts(value: &Value) -> Result<Vec<String>, String> {
+fn string_list(value: &Value) -> Result<Vec<String>, String> {
     match &value.kind {
         NodeKind::List(all, _) => all.iter().map(|one| as_string(&one.node)).collect(),
         _ => Err("must be a list of strings".to_owned()),
     }
 }
 
-fn body(section: &mut Section) -> Result<Body, ConfigError> {
+fn body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
     let file = value(section.parse("source", path)?);
-    let here = value(section.parse("contents", as_string)?);
-    let text = match (file, here) {
-        (Some(file), None) => Text::File(file),
-        (None, Some(here)) => Text::Here(here),
+    let inline = value(section.parse("contents", as_string)?);
+    let text = match (file, inline) {
+        (Some(file), None) => TemplateSource::File(file),
+        (None, Some(inline)) => TemplateSource::Inline(inline),
         (None, None) => return Err(section.error("source", "is required unless contents is set")),
         _ => return Err(section.error("source", "cannot be combined with contents")),
     };
     let left = value(section.parse("left_delimiter", as_string)?);
     let right = value(section.parse("right_delimiter", as_string)?);
-    let rules = Rules {
+    let rules = TemplateOptions {
         left,
         right,
         strict: section.flag("error_on_missing_key")?,
-        denied: value(section.parse("function_denylist", texts)?).unwrap_or_default(),
+        denied: value(section.parse("function_denylist", string_list)?).unwrap_or_default(),
         sandbox: value(section.parse("sandbox_path", path)?),
     };
     let fatal = flag(section, "error_fatal", true)?;
-    Ok(Body { text, rules, fatal })
+    Ok(TemplateBody { text, rules, fatal })
 }
 
 fn file_template(
@@ -213,14 +213,14 @@ fn file_template(
 ) -> Result<FileTemplate, ConfigError> {
     let mut section = section.with(&keys::TEMPLATE);
     let mut body = body(&mut section)?;
-    let denied = value(section.parse("function_blacklist", texts)?);
+    let denied = value(section.parse("function_blacklist", string_list)?);
     body.rules.denied.extend(denied.unwrap_or_default());
     let destination = value(section.parse("destination", path)?);
     let user = value(section.parse("user", as_user)?);
     let group = value(section.parse("group", as_group)?);
     let file = Destination {
         path: destination.ok_or_else(|| section.error("destination", "is required"))?,
-        with_folder: flag(&mut section, "create_dest_dirs", true)?,
+        create_dirs: flag(&mut section, "create_dest_dirs", true)?,
         mode: section.mode("perms", MODE_BITS)?,
         user: user.or(value(section.parse("uid", as_user)?)),
         group: group.or(value(section.parse("gid", as_group)?)),
@@ -228,12 +228,12 @@ fn file_template(
     };
     let short = value(section.parse("command", words)?);
     let time = section.duration("command_timeout")?;
-    let short = short.map(|words| Command::new(words, time_of(time)));
+    let short = short.map(|words| Command::new(words, timeout_or_default(time)));
     let long = match section.block("exec")? {
         Some(exec) => {
             let mut exec = exec.with(&keys::COMMANDS);
             let words = value(exec.parse("command", words)?);
-            let time = time_of(exec.duration("timeout")?);
+            let time = timeout_or_default(exec.duration("timeout")?);
             let words = words.ok_or_else(|| exec.error("command", "is required"))?;
             exec.finish(warnings)?;
             Some(Command::new(words, time))
@@ -244,7 +244,7 @@ fn file_template(
         return Err(section.error("command", "cannot be combined with exec"));
     }
     let wait = match section.block("wait")? {
-        Some(wait) => Some(times(wait, warnings)?),
+        Some(wait) => Some(wait_range(wait, warnings)?),
         None => None,
     };
     section.finish(warnings)?;
@@ -256,7 +256,7 @@ fn file_template(
     })
 }
 
-fn time_of(set: Option<Set<Duration>>) -> Duration {
+fn timeout_or_default(set: Option<Configured<Duration>>) -> Duration {
     value(set).unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS))
 }
 
@@ -264,12 +264,12 @@ fn time_of(set: Option<Set<Duration>>) -> Duration {
 /// program runs directly, because the image may have no shell.
 fn words(value: &Value) -> Result<Vec<String>, String> {
     let words = match &value.kind {
-        NodeKind::List(..) => texts(value)?,
+        NodeKind::List(..) => string_list(value)?,
         _ => vec![as_string(value)?],
     };
-    let is_of_path = |c: char| c.is_alphanumeric() || "/._-".contains(c);
+    let is_path_char = |c: char| c.is_alphanumeric() || "/._-".contains(c);
     let is_list = matches!(value.kind, NodeKind::List(..));
-    let is_program = |word: &str| is_list && !word.is_empty() && word.chars().all(is_of_path);
+    let is_program = |word: &str| is_list && !word.is_empty() && word.chars().all(is_path_char);
     match words.as_slice() {
         [] => Err("must not be empty".to_owned()),
         [one] if !is_program(one) => Ok(vec!["sh".to_owned(), "-c".to_owned(), one.clone()]),
@@ -277,7 +277,7 @@ fn words(value: &Value) -> Result<Vec<String>, String> {
     }
 }
 
-fn times(
+fn wait_range(
     section: Section,
     warnings: &mut Vec<String>,
 ) -> Result<(Duration, Duration), ConfigError> {
@@ -295,9 +295,9 @@ fn times(
 
 fn settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, ConfigError> {
     let mut section = section.with(&keys::SETTINGS);
-    let usual = Settings::default();
-    let part = |value: &Value| match as_string(value)?.parse() {
-        Ok(part) if 0.0 < part && part < 1.0 => Ok(part),
+    let default_value = Settings::default();
+    let fraction = |value: &Value| match as_string(value)?.parse() {
+        Ok(fraction) if 0.0 < fraction && fraction < 1.0 => Ok(fraction),
         _ => Err("must be a number between 0 and 1".to_owned()),
     };
     let connections = section.number("max_connections_per_host")?;
@@ -305,10 +305,10 @@ fn settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, Co
     let settings = Settings {
         exit_on_failure: section.flag("exit_on_retry_failure")?,
         interval: value(section.duration("static_secret_render_interval")?)
-            .unwrap_or(usual.interval),
-        connections: connections.unwrap_or(usual.connections),
-        threshold: value(section.parse("lease_renewal_threshold", part)?)
-            .unwrap_or(usual.threshold),
+            .unwrap_or(default_value.interval),
+        connections: connections.unwrap_or(default_value.connections),
+        threshold: value(section.parse("lease_renewal_threshold", fraction)?)
+            .unwrap_or(default_value.threshold),
     };
     section.finish(warnings)?;
     Ok(settings)
@@ -318,7 +318,7 @@ fn exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigErro
     let mut section = section.with(&keys::EXEC);
     // This must be a list. An intermediate shell would receive the program's signals, and its exit
     // would be mistaken for the program's.
-    let command = value(section.parse("command", texts)?).unwrap_or_default();
+    let command = value(section.parse("command", string_list)?).unwrap_or_default();
     if command.is_empty() {
         return Err(section.error(
             "command",

@@ -19,12 +19,12 @@ use crate::proxy::Proxy;
 /// Executes the templates' requests.
 pub trait Upstream: Clone + Send + Sync + 'static {
     /// Executes one `/v1/…` request.
-    fn answer(&self, request: Request<Bytes>) -> impl Future<Output = Response<Bytes>> + Send;
+    fn execute(&self, request: Request<Bytes>) -> impl Future<Output = Response<Bytes>> + Send;
 }
 
 impl Upstream for Proxy {
-    fn answer(&self, request: Request<Bytes>) -> impl Future<Output = Response<Bytes>> + Send {
-        Proxy::answer(self, request)
+    fn execute(&self, request: Request<Bytes>) -> impl Future<Output = Response<Bytes>> + Send {
+        Proxy::execute_internal(self, request)
     }
 }
 
@@ -32,14 +32,14 @@ impl Upstream for Proxy {
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub value: Value,
-    pub lasts: Lasts,
+    pub validity: Validity,
 }
 
 /// How long a fetched value is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lasts {
+pub(super) enum Validity {
     /// Unknown, so it is polled.
-    Open,
+    Unknown,
     /// For its lease's TTL.
     Leased(Duration),
     /// Until the server rotates it.
@@ -84,37 +84,42 @@ impl<U: Upstream> Fetcher<U> {
             Query::File(path) => file(path).await,
             Query::Read(path) => {
                 let path = self.versioned(path, "data").await;
-                secret(&self.ask(Method::GET, &path, None).await?)
+                secret(&self.send(Method::GET, &path, None).await?)
             }
             Query::Write(path, data) => {
                 let data = serde_json::to_vec(data).map_err(|error| error.to_string())?;
-                secret(&self.ask(Method::PUT, path, Some(data)).await?)
+                secret(&self.send(Method::PUT, path, Some(data)).await?)
             }
             Query::List(path) => {
                 let path = self.versioned(path, "metadata").await;
                 let sign = if path.contains('?') { '&' } else { '?' };
                 let path = format!("{path}{sign}list=true");
-                let answer = self.ask(Method::GET, &path, None).await?;
-                let keys = answer.pointer("/data/keys").and_then(Json::as_array);
+                let response = self.send(Method::GET, &path, None).await?;
+                let keys = response.pointer("/data/keys").and_then(Json::as_array);
                 let keys = keys.ok_or("the response has no list of keys")?;
                 Ok(Fetched {
                     value: Value::List(keys.iter().map(json::read).collect()),
-                    lasts: Lasts::Open,
+                    validity: Validity::Unknown,
                 })
             }
         }
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Option<Vec<u8>>) -> Result<Json, String> {
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<Json, String> {
         let path = utf8_percent_encode(path, ESCAPED);
         let request = Request::builder().method(method).uri(format!("/v1/{path}"));
         let request = request.body(Bytes::from(body.unwrap_or_default()));
-        let answer = self
+        let response = self
             .upstream
-            .answer(request.map_err(|_| "invalid path".to_owned())?)
+            .execute(request.map_err(|_| "invalid path".to_owned())?)
             .await;
-        let body = serde_json::from_slice(answer.body()).unwrap_or(Json::Null);
-        match answer.status() {
+        let body = serde_json::from_slice(response.body()).unwrap_or(Json::Null);
+        match response.status() {
             StatusCode::NOT_FOUND => Err("no secret exists at this path".to_owned()),
             status if status.is_success() => Ok(body),
             status => {
@@ -131,7 +136,7 @@ impl<U: Upstream> Fetcher<U> {
         if path.split('/').nth(1) == Some(part) {
             return path.to_owned();
         }
-        let Some((mount, true)) = self.mount_of(path).await else {
+        let Some((mount, true)) = self.find_mount(path).await else {
             return path.to_owned();
         };
         match format!("{path}/").strip_prefix(&mount) {
@@ -143,7 +148,7 @@ impl<U: Upstream> Fetcher<U> {
         }
     }
 
-    async fn mount_of(&self, path: &str) -> Option<(String, bool)> {
+    async fn find_mount(&self, path: &str) -> Option<(String, bool)> {
         let known = |mounts: &BTreeMap<String, bool>| {
             let path = format!("{path}/");
             let mut mounts = mounts.iter();
@@ -155,11 +160,11 @@ impl<U: Upstream> Fetcher<U> {
             return found;
         }
         let bare = path.split('?').next().unwrap_or(path);
-        let asked = format!("sys/internal/ui/mounts/{bare}");
+        let lookup_path = format!("sys/internal/ui/mounts/{bare}");
         // If the mount cannot be looked up, the path is used unchanged.
-        let answer = self.ask(Method::GET, &asked, None).await.ok()?;
-        let mount = answer.pointer("/data/path")?.as_str()?.to_owned();
-        let version = answer.pointer("/data/options/version");
+        let response = self.send(Method::GET, &lookup_path, None).await.ok()?;
+        let mount = response.pointer("/data/path")?.as_str()?.to_owned();
+        let version = response.pointer("/data/options/version");
         let versioned = version.and_then(Json::as_str) == Some("2");
         let mut mounts = self.mounts.lock().unwrap_or_else(PoisonError::into_inner);
         mounts.insert(mount.clone(), versioned);
@@ -168,28 +173,28 @@ impl<U: Upstream> Fetcher<U> {
 }
 
 async fn file(path: &Path) -> Result<Fetched, String> {
-    let most = u64::try_from(TEMPLATE_BYTES_MAX).unwrap_or(u64::MAX);
+    let max_bytes = u64::try_from(TEMPLATE_BYTES_MAX).unwrap_or(u64::MAX);
     let read = async {
         let mut text = Vec::new();
         let file = tokio::fs::File::open(path).await?;
-        file.take(most + 1).read_to_end(&mut text).await?;
+        file.take(max_bytes + 1).read_to_end(&mut text).await?;
         std::io::Result::Ok(text)
     };
     let text = read.await.map_err(|error| error.to_string())?;
     if text.len() > TEMPLATE_BYTES_MAX {
-        return Err(format!("is larger than {most} bytes"));
+        return Err(format!("is larger than {max_bytes} bytes"));
     }
     Ok(Fetched {
         value: Value::from(to_text(&text)),
-        lasts: Lasts::File,
+        validity: Validity::File,
     })
 }
 
 /// Converts a response to the value that templates see.
-fn secret(answer: &Json) -> Result<Fetched, String> {
-    let field = |name: &str| answer.get(name).unwrap_or(&Json::Null);
-    let whole = |value: &Json| value.as_u64().unwrap_or_default();
-    let seconds = whole(field("lease_duration"));
+fn secret(response: &Json) -> Result<Fetched, String> {
+    let field = |name: &str| response.get(name).unwrap_or(&Json::Null);
+    let as_integer = |value: &Json| value.as_u64().unwrap_or_default();
+    let seconds = as_integer(field("lease_duration"));
     let data = field("data");
     let parts = |from: &Json, names: &[(&str, &str)]| match from {
         Json::Object(_) => Value::Map(Arc::new(
@@ -230,21 +235,21 @@ fn secret(answer: &Json) -> Result<Fetched, String> {
         ("Auth", parts(field("auth"), AUTH)),
         ("WrapInfo", parts(field("wrap_info"), WRAPPED)),
     ];
-    let of_login = whole(field("auth").get("lease_duration").unwrap_or(&Json::Null));
+    let token_ttl = as_integer(field("auth").get("lease_duration").unwrap_or(&Json::Null));
     let rotated = data
         .get("rotation_period")
         .and(data.get("ttl"))
         .and_then(Json::as_u64);
-    let lasts = match (field("lease_id").as_str(), rotated) {
-        (Some(id), _) if !id.is_empty() => Lasts::Leased(Duration::from_secs(seconds)),
-        _ if of_login > 0 => Lasts::Leased(Duration::from_secs(of_login)),
-        (_, Some(ttl)) => Lasts::Until(Duration::from_secs(ttl)),
-        _ => Lasts::Open,
+    let validity = match (field("lease_id").as_str(), rotated) {
+        (Some(id), _) if !id.is_empty() => Validity::Leased(Duration::from_secs(seconds)),
+        _ if token_ttl > 0 => Validity::Leased(Duration::from_secs(token_ttl)),
+        (_, Some(ttl)) => Validity::Until(Duration::from_secs(ttl)),
+        _ => Validity::Unknown,
     };
     let entries = entries.map(|(name, value)| (Arc::from(name), value));
     Ok(Fetched {
         value: Value::Map(Arc::new(entries.into_iter().collect())),
-        lasts,
+        validity,
     })
 }
 
@@ -265,7 +270,7 @@ const WRAPPED: &[(&str, &str)] = &[
 ];
 
 /// Returns the lease ID of a secret, or its accessor if it is a token.
-pub(super) fn lease_of(value: &Value) -> Option<&str> {
+pub(super) fn lease_or_accessor(value: &Value) -> Option<&str> {
     let accessor = value.field("Auth").and_then(|auth| auth.field("Accessor"));
     let names = [value.field("LeaseID"), accessor].into_iter().flatten();
     names

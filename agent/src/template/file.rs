@@ -11,7 +11,7 @@ use super::config::Destination;
 use crate::atomic_file;
 
 /// Default mode of a new file, as in Vault Agent.
-const MODE: u32 = 0o644;
+const DEFAULT_MODE: u32 = 0o644;
 
 /// Writes `text` unless the file already has this content, mode and owner. Returns whether the
 /// content changed.
@@ -25,44 +25,51 @@ pub(super) fn write(to: &Destination, text: &[u8]) -> io::Result<bool> {
         Err(error) => return Err(error),
     };
     let is_same = before.is_some() && fs::read(&to.path)? == text;
-    if is_same && before.as_ref().is_some_and(|file| is_as_asked(file, to)) {
+    if is_same
+        && before
+            .as_ref()
+            .is_some_and(|file| has_configured_metadata(file, to))
+    {
         return Ok(false);
     }
-    if to.with_folder
+    if to.create_dirs
         && before.is_none()
-        && let Some(folder) = to.path.parent()
+        && let Some(dir) = to.path.parent()
     {
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(dir)?;
     }
-    let mode = to.mode.or(before.as_ref().map(mode_of)).unwrap_or(MODE);
+    let mode = to
+        .mode
+        .or(before.as_ref().map(permission_bits))
+        .unwrap_or(DEFAULT_MODE);
     atomic_file::replace(&to.path, text, mode, |new| {
-        own(new, to, before.as_ref())?;
+        set_owner(new, to, before.as_ref())?;
         match to.backup && before.is_some() && !is_same {
-            true => keep(&to.path),
+            true => back_up(&to.path),
             false => Ok(()),
         }
     })?;
     Ok(!is_same)
 }
 
-fn mode_of(file: &Metadata) -> u32 {
+fn permission_bits(file: &Metadata) -> u32 {
     file.mode() & 0o7777
 }
 
 /// Returns whether a file has the configured mode and owner.
-fn is_as_asked(file: &Metadata, to: &Destination) -> bool {
+fn has_configured_metadata(file: &Metadata, to: &Destination) -> bool {
     let pairs = [
-        (to.mode, mode_of(file)),
+        (to.mode, permission_bits(file)),
         (to.user, file.uid()),
         (to.group, file.gid()),
     ];
     pairs
         .iter()
-        .all(|(asked, found)| asked.is_none_or(|asked| asked == *found))
+        .all(|(configured, found)| configured.is_none_or(|configured| configured == *found))
 }
 
 /// Sets the file's owner. Keeping the previous owner is best effort, because it requires root.
-fn own(file: &File, to: &Destination, before: Option<&Metadata>) -> io::Result<()> {
+fn set_owner(file: &File, to: &Destination, before: Option<&Metadata>) -> io::Result<()> {
     if let Some(before) = before {
         let _ = fchown(file, Some(before.uid()), Some(before.gid()));
     }
@@ -73,16 +80,16 @@ fn own(file: &File, to: &Destination, before: Option<&Metadata>) -> io::Result<(
 }
 
 /// Hard-links the current file as its backup.
-fn keep(path: &Path) -> io::Result<()> {
-    let (backup, aside) = (beside(path, ".bak"), beside(path, ".bak.new"));
-    let _ = fs::remove_file(&aside);
-    fs::hard_link(path, &aside)?;
-    fs::rename(&aside, &backup)
+fn back_up(path: &Path) -> io::Result<()> {
+    let (backup, temporary) = (with_suffix(path, ".bak"), with_suffix(path, ".bak.new"));
+    let _ = fs::remove_file(&temporary);
+    fs::hard_link(path, &temporary)?;
+    fs::rename(&temporary, &backup)
 }
 
-fn beside(path: &Path, ending: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(path);
-    name.push(ending);
+    name.push(suffix);
     PathBuf::from(name)
 }
 
@@ -96,7 +103,7 @@ mod tests {
     fn destination(path: PathBuf) -> Destination {
         Destination {
             path,
-            with_folder: true,
+            create_dirs: true,
             mode: None,
             user: None,
             group: None,
@@ -106,8 +113,8 @@ mod tests {
 
     #[test]
     fn a_file_is_written_when_its_text_changes() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut to = destination(folder.path().join("a/b/file"));
+        let dir = tempfile::tempdir().unwrap();
+        let mut to = destination(dir.path().join("a/b/file"));
         let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o7777;
         assert!(write(&to, b"one").unwrap());
         assert_eq!(mode(&to.path), 0o644);
@@ -124,17 +131,17 @@ mod tests {
         to.mode = Some(0o400);
         assert!(!write(&to, b"three").unwrap());
         assert_eq!(mode(&to.path), 0o400);
-        assert_eq!(fs::read(beside(&to.path, ".bak")).unwrap(), b"two");
+        assert_eq!(fs::read(with_suffix(&to.path, ".bak")).unwrap(), b"two");
         assert_eq!(fs::read(&to.path).unwrap(), b"three");
-        assert_eq!(fs::read_dir(folder.path().join("a/b")).unwrap().count(), 2);
+        assert_eq!(fs::read_dir(dir.path().join("a/b")).unwrap().count(), 2);
     }
 
     #[test]
-    fn nothing_is_left_of_a_file_that_cannot_be_written() {
-        let folder = tempfile::tempdir().unwrap();
-        let to = destination(folder.path().join("taken"));
+    fn failed_write_leaves_no_temporary_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let to = destination(dir.path().join("taken"));
         fs::create_dir(&to.path).unwrap();
         assert!(write(&to, b"text").is_err());
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

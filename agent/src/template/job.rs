@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::command::Command;
-use super::config::{Body, Destination, TemplateConfig, Text};
+use super::config::{Destination, TemplateBody, TemplateConfig, TemplateSource};
 use super::language::{Program, Query};
 use super::store::backoff;
 use crate::wait::Backoff;
@@ -28,7 +28,7 @@ pub(super) struct Job {
     pub command: Option<Command>,
     pub wait: Option<(Duration, Duration)>,
     pub fatal: bool,
-    pub asked: BTreeSet<Query>,
+    pub queries: BTreeSet<Query>,
     /// When it is next rendered, if a change is pending.
     pub due: Option<Instant>,
     /// When the first pending change arrived.
@@ -41,11 +41,11 @@ pub(super) struct Job {
 
 /// Reads and parses all templates of a configuration.
 pub(super) fn jobs(config: &TemplateConfig) -> Result<Vec<Job>, String> {
-    let files = config.files.iter().map(|one| {
-        let target = Target::File(one.file.clone());
-        let mut job = job(&one.body, target, &one.file.path)?;
-        job.command = one.command.clone();
-        job.wait = one.wait;
+    let files = config.files.iter().map(|template| {
+        let target = Target::File(template.file.clone());
+        let mut job = job(&template.body, target, &template.file.path)?;
+        job.command = template.command.clone();
+        job.wait = template.wait;
         Ok(job)
     });
     let variables = config.variables.iter().map(|(name, body)| {
@@ -55,10 +55,10 @@ pub(super) fn jobs(config: &TemplateConfig) -> Result<Vec<Job>, String> {
     files.chain(variables).collect()
 }
 
-fn job(body: &Body, target: Target, to: &Path) -> Result<Job, String> {
+fn job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, String> {
     let (name, text) = match &body.text {
-        Text::Here(text) => ("(dynamic)".to_owned(), text.clone()),
-        Text::File(path) => {
+        TemplateSource::Inline(text) => ("(dynamic)".to_owned(), text.clone()),
+        TemplateSource::File(path) => {
             let text = std::fs::read_to_string(path);
             let name = path.display().to_string();
             let text = text.map_err(|error| format!("{name}: {error}"))?;
@@ -75,7 +75,7 @@ fn job(body: &Body, target: Target, to: &Path) -> Result<Job, String> {
         command: None,
         wait: None,
         fatal: body.fatal,
-        asked: BTreeSet::new(),
+        queries: BTreeSet::new(),
         due: Some(Instant::now()),
         changed: None,
         done: false,
@@ -89,7 +89,7 @@ impl Job {
     }
 
     /// Schedules a rendering, immediately or after the `wait` debounce.
-    pub fn change(&mut self, now: Instant) {
+    pub fn schedule(&mut self, now: Instant) {
         let first = *self.changed.get_or_insert(now);
         self.due = Some(match self.wait {
             Some((min, max)) if self.done => (now + min).min(first + max),

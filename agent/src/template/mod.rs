@@ -16,4 +16,4 @@ mod store;
 mod tests;
 
 pub use fetch::Upstream;
-pub use run::{Ended, TemplateError, run};
+pub use run::{RenderExit, TemplateError, run};

@@ -20,8 +20,8 @@ use super::config::TemplateConfig;
 use super::fetch::Upstream;
 use super::file;
 use super::job::{Job, Target, jobs};
-use super::language::Pass;
-use super::store::{News, Store, backoff};
+use super::language::RenderPass;
+use super::store::{FetchEvent, Store, backoff};
 use crate::limits::TEMPLATE_FAILURES_MAX;
 use crate::session::Sessions;
 use crate::wait::until;
@@ -30,7 +30,7 @@ const LOG: &str = "tenure_agent::template::server";
 
 /// The reason that rendering stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum RenderExit {
     /// The agent is shutting down.
     Stopped,
     /// `exit_after_auth`: all files are written and all commands have run.
@@ -59,7 +59,7 @@ struct Renderer<U> {
     waiting: VecDeque<Command>,
     running: Option<(Command, Running)>,
     variables: Variables,
-    sets: watch::Sender<Option<Variables>>,
+    variables_sender: watch::Sender<Option<Variables>>,
     failure: Option<String>,
 }
 
@@ -73,19 +73,19 @@ pub async fn run<U: Upstream>(
     mut configs: watch::Receiver<TemplateConfig>,
     upstream: U,
     sessions: Sessions,
-    ended: broadcast::Receiver<Arc<str>>,
+    terminations: broadcast::Receiver<Arc<str>>,
     once: bool,
     stop: CancellationToken,
-) -> Result<Ended, TemplateError> {
+) -> Result<RenderExit, TemplateError> {
     let config = configs.borrow_and_update().clone();
     let jobs = jobs(&config).map_err(TemplateError::Failed)?;
-    let (sets, variables) = watch::channel(None);
-    let ends = stop.child_token();
+    let (variables_sender, variables) = watch::channel(None);
+    let stop_child = stop.child_token();
     let exec = config.exec.clone();
     let runs = exec.is_some();
     let child = async {
         match exec {
-            Some(exec) => supervise(exec, variables, ends.clone()).await,
+            Some(exec) => supervise(exec, variables, stop_child.clone()).await,
             None => std::future::pending().await,
         }
     };
@@ -96,41 +96,41 @@ pub async fn run<U: Upstream>(
         waiting: VecDeque::new(),
         running: None,
         variables: Variables::new(),
-        sets,
+        variables_sender,
         failure: None,
     };
     tokio::pin!(child);
     tracing::info!(target: LOG, "starting template server");
     let code = tokio::select! {
         code = &mut child => code,
-        rendered = renderer.render(sessions, ended, once && !runs, &stop) => {
+        rendered = renderer.render(sessions, terminations, once && !runs, &stop) => {
             if !runs {
                 return rendered;
             }
             // Stop the child process together with the agent.
-            ends.cancel();
+            stop_child.cancel();
             let code = child.await;
             rendered?;
             code
         }
     };
-    code.map(Ended::Exited).map_err(TemplateError::Exec)
+    code.map(RenderExit::Exited).map_err(TemplateError::Exec)
 }
 
 impl<U: Upstream> Renderer<U> {
     async fn render(
         &mut self,
         mut sessions: Sessions,
-        mut ended: broadcast::Receiver<Arc<str>>,
+        mut terminations: broadcast::Receiver<Arc<str>>,
         once: bool,
         stop: &CancellationToken,
-    ) -> Result<Ended, TemplateError> {
+    ) -> Result<RenderExit, TemplateError> {
         // Wait for a token, without which every read would be denied.
         tokio::select! {
-            () = stop.cancelled() => return Ok(Ended::Stopped),
+            () = stop.cancelled() => return Ok(RenderExit::Stopped),
             session = sessions.wait_for(Option::is_some) => {
                 if session.is_err() {
-                    return Ok(Ended::Stopped);
+                    return Ok(RenderExit::Stopped);
                 }
             }
         }
@@ -144,24 +144,24 @@ impl<U: Upstream> Renderer<U> {
             }
             let all = self.jobs.iter().all(|job| job.done);
             if once && all && self.running.is_none() {
-                return Ok(Ended::Rendered);
+                return Ok(RenderExit::Rendered);
             }
             let next = self.store.start(Instant::now());
             let dues = self.jobs.iter().filter_map(|job| job.due).chain(next);
             let next = dues.min();
             tokio::select! {
-                () = stop.cancelled() => return Ok(Ended::Stopped),
-                news = self.store.news() => self.hear(news, once),
+                () = stop.cancelled() => return Ok(RenderExit::Stopped),
+                event = self.store.next_event() => self.handle_event(event, once),
                 result = finished(&mut self.running) => self.finish_command(result, once),
                 Ok(()) = self.configs.changed() => self.reload(),
                 Ok(()) = sessions.changed() => {
                     let old = std::mem::replace(&mut login, sessions.borrow().clone());
-                    if let Some(new) = &login && old.is_none_or(|old| !old.has_token_of(new)) {
+                    if let Some(new) = &login && old.is_none_or(|old| !old.has_same_token(new)) {
                         self.store.refresh(Instant::now());
                     }
                 }
-                lease = ended.recv(), if leases => match lease {
-                    Ok(lease) => self.store.lease_ended(&lease, Instant::now()),
+                lease = terminations.recv(), if leases => match lease {
+                    Ok(lease) => self.store.lease_terminated(&lease, Instant::now()),
                     // Events were missed, so recheck all leases.
                     Err(RecvError::Lagged(_)) => self.store.refresh(Instant::now()),
                     Err(RecvError::Closed) => leases = false,
@@ -181,7 +181,7 @@ impl<U: Upstream> Renderer<U> {
                 self.jobs.retain(Job::is_variable);
                 if files.is_empty() {
                     // Unused secrets are dropped after a rendering. Without files none is due.
-                    self.want_what_is_asked();
+                    self.update_wanted_queries();
                 }
                 self.jobs.splice(0..0, files);
                 self.store.settings = config.settings;
@@ -193,22 +193,22 @@ impl<U: Upstream> Renderer<U> {
         }
     }
 
-    fn hear(&mut self, news: News, once: bool) {
-        match news {
-            News::Same => {}
-            News::Changed(query) => {
+    fn handle_event(&mut self, event: FetchEvent, once: bool) {
+        match event {
+            FetchEvent::Unchanged => {}
+            FetchEvent::Changed(query) => {
                 let now = Instant::now();
                 for job in self
                     .jobs
                     .iter_mut()
-                    .filter(|job| job.asked.contains(&query))
+                    .filter(|job| job.queries.contains(&query))
                 {
-                    job.change(now);
+                    job.schedule(now);
                 }
             }
-            News::Failed(query, failures, problem) => {
+            FetchEvent::Failed(query, failures, problem) => {
                 tracing::warn!(target: LOG, "{query}: {problem} (attempt {failures})");
-                let fatal = |job: &Job| job.fatal && job.asked.contains(&query);
+                let fatal = |job: &Job| job.fatal && job.queries.contains(&query);
                 if self.store.settings.exit_on_failure
                     && failures >= TEMPLATE_FAILURES_MAX
                     && self.jobs.iter().any(fatal)
@@ -236,12 +236,12 @@ impl<U: Upstream> Renderer<U> {
             };
             any = true;
             job.due = None;
-            let pass = Pass::new(self.store.known(), wall_clock(), job.sandbox.clone());
+            let pass = RenderPass::new(self.store.known(), wall_clock(), job.sandbox.clone());
             let program = Arc::clone(&job.program);
-            let within = Arc::clone(&pass);
-            let text = tokio::task::spawn_blocking(move || program.render(&within)).await;
-            job.asked = pass.asked();
-            if !job.asked.iter().all(|query| self.store.has(query)) {
+            let shared_pass = Arc::clone(&pass);
+            let text = tokio::task::spawn_blocking(move || program.render(&shared_pass)).await;
+            job.queries = pass.queries();
+            if !job.queries.iter().all(|query| self.store.has(query)) {
                 continue;
             }
             job.changed = None;
@@ -255,12 +255,12 @@ impl<U: Upstream> Renderer<U> {
             }
         }
         if any {
-            self.want_what_is_asked();
+            self.update_wanted_queries();
         }
     }
 
-    fn want_what_is_asked(&mut self) {
-        let wanted = self.jobs.iter().flat_map(|job| job.asked.iter().cloned());
+    fn update_wanted_queries(&mut self) {
+        let wanted = self.jobs.iter().flat_map(|job| job.queries.iter().cloned());
         self.store.want(&wanted.collect(), Instant::now());
     }
 
@@ -304,7 +304,7 @@ impl<U: Upstream> Renderer<U> {
                 let all = self.jobs.iter().all(|job| job.done || !job.is_variable());
                 if before != Some(text) && all {
                     let variables = self.variables.clone();
-                    self.sets.send_replace(Some(variables));
+                    self.variables_sender.send_replace(Some(variables));
                 }
             }
         }

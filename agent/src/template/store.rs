@@ -11,22 +11,22 @@ use gotmpl::Value;
 use tokio::time::Instant;
 
 use super::config::Settings;
-use super::fetch::{Fetched, Fetcher, Lasts, Upstream, is_same, lease_of};
-use super::language::{Known, Query};
+use super::fetch::{Fetched, Fetcher, Upstream, Validity, is_same, lease_or_accessor};
+use super::language::{FetchedValues, Query};
 use crate::limits::{
     TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_RETRY_MS, TEMPLATE_RETRY_MS_MAX,
 };
-use crate::wait::{Backoff, part};
+use crate::wait::{Backoff, jitter};
 
 type Fetching = Pin<Box<dyn Future<Output = (Query, Result<Fetched, String>)> + Send>>;
 
 /// The result of a fetch.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum FetchEvent {
     /// The value changed.
     Changed(Query),
     /// The value is unchanged.
-    Same,
+    Unchanged,
     /// The fetch failed. Includes the number of consecutive failures.
     Failed(Query, u32, String),
 }
@@ -38,21 +38,21 @@ struct Entry {
     fetched: Option<Instant>,
     failures: u32,
     backoff: Backoff,
-    meanwhile: Meanwhile,
+    during_fetch: DuringFetch,
 }
 
 /// Events during a fetch, which may make its result stale.
 #[derive(Default)]
-struct Meanwhile {
+struct DuringFetch {
     refreshed: bool,
-    ended: Vec<Arc<str>>,
+    terminated: Vec<Arc<str>>,
 }
 
 pub(super) struct Store<U> {
     fetcher: Fetcher<U>,
     pub settings: Settings,
     entries: BTreeMap<Query, Entry>,
-    known: Arc<Known>,
+    known: Arc<FetchedValues>,
     running: FuturesUnordered<Fetching>,
 }
 
@@ -67,7 +67,7 @@ impl<U: Upstream> Store<U> {
         }
     }
 
-    pub fn known(&self) -> Arc<Known> {
+    pub fn known(&self) -> Arc<FetchedValues> {
         Arc::clone(&self.known)
     }
 
@@ -88,7 +88,7 @@ impl<U: Upstream> Store<U> {
                     fetched: None,
                     failures: 0,
                     backoff: backoff(),
-                    meanwhile: Meanwhile::default(),
+                    during_fetch: DuringFetch::default(),
                 };
                 self.entries.insert(query.clone(), entry);
             }
@@ -102,9 +102,9 @@ impl<U: Upstream> Store<U> {
             let leased = self
                 .known
                 .get(query)
-                .is_some_and(|value| lease_of(value).is_some());
+                .is_some_and(|value| lease_or_accessor(value).is_some());
             if entry.due.is_none() {
-                entry.meanwhile.refreshed = true;
+                entry.during_fetch.refreshed = true;
             } else if leased || entry.failures > 0 {
                 entry.due = Some(now);
             }
@@ -113,11 +113,11 @@ impl<U: Upstream> Store<U> {
 
     /// Schedules a refetch of the secret with this lease. A minimum interval applies, so that
     /// leases that are revoked immediately do not create a database user every few milliseconds.
-    pub fn lease_ended(&mut self, lease: &Arc<str>, now: Instant) {
+    pub fn lease_terminated(&mut self, lease: &Arc<str>, now: Instant) {
         for (query, entry) in &mut self.entries {
-            let known = self.known.get(query).and_then(lease_of);
+            let known = self.known.get(query).and_then(lease_or_accessor);
             if entry.due.is_none() {
-                entry.meanwhile.ended.push(Arc::clone(lease));
+                entry.during_fetch.terminated.push(Arc::clone(lease));
             } else if known == Some(lease) {
                 let pause = Duration::from_millis(TEMPLATE_LEASE_MS_MIN);
                 let earliest = entry.fetched.and_then(|fetched| fetched.checked_add(pause));
@@ -148,59 +148,63 @@ impl<U: Upstream> Store<U> {
     }
 
     /// Waits for the next fetch to finish. Cancel safe.
-    pub async fn news(&mut self) -> News {
+    pub async fn next_event(&mut self) -> FetchEvent {
         let Some((query, fetched)) = self.running.next().await else {
             return std::future::pending().await;
         };
         let Some(entry) = self.entries.get_mut(&query) else {
-            return News::Same;
+            return FetchEvent::Unchanged;
         };
-        let meanwhile = std::mem::take(&mut entry.meanwhile);
+        let during_fetch = std::mem::take(&mut entry.during_fetch);
         match fetched {
-            Ok(Fetched { value, lasts }) => {
+            Ok(Fetched { value, validity }) => {
                 let now = Instant::now();
                 (entry.failures, entry.backoff) = (0, backoff());
                 entry.fetched = Some(now);
-                let is_in_doubt = lease_of(&value).is_some_and(|lease| {
-                    meanwhile.refreshed || meanwhile.ended.iter().any(|ended| **ended == *lease)
+                let is_in_doubt = lease_or_accessor(&value).is_some_and(|lease| {
+                    during_fetch.refreshed
+                        || during_fetch
+                            .terminated
+                            .iter()
+                            .any(|terminated| **terminated == *lease)
                 });
                 entry.due = Some(match is_in_doubt {
                     true => now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN),
-                    false => now + wait(lasts, &self.settings),
+                    false => now + refresh_delay(validity, &self.settings),
                 });
-                self.keep(query, value)
+                self.store_value(query, value)
             }
             Err(problem) => {
                 entry.failures = entry.failures.saturating_add(1);
                 let failures = entry.failures;
                 entry.due = Some(Instant::now() + entry.backoff.next());
-                News::Failed(query, failures, problem)
+                FetchEvent::Failed(query, failures, problem)
             }
         }
     }
 
-    fn keep(&mut self, query: Query, value: Value) -> News {
+    fn store_value(&mut self, query: Query, value: Value) -> FetchEvent {
         if self
             .known
             .get(&query)
             .is_some_and(|old| is_same(old, &value))
         {
-            return News::Same;
+            return FetchEvent::Unchanged;
         }
         Arc::make_mut(&mut self.known).insert(query.clone(), value);
-        News::Changed(query)
+        FetchEvent::Changed(query)
     }
 }
 
 /// Returns the delay until the next fetch, with jitter to spread out agents that started together.
-fn wait(lasts: Lasts, settings: &Settings) -> Duration {
-    let about = |time: Duration| time - part(time / 10);
-    let wait = match lasts {
-        Lasts::Open => about(settings.interval),
-        Lasts::Leased(time) => about(time.mul_f64(settings.threshold)),
+fn refresh_delay(validity: Validity, settings: &Settings) -> Duration {
+    let with_jitter = |time: Duration| time - jitter(time / 10);
+    let wait = match validity {
+        Validity::Unknown => with_jitter(settings.interval),
+        Validity::Leased(time) => with_jitter(time.mul_f64(settings.threshold)),
         // Give the server time to complete the rotation.
-        Lasts::Until(time) => time + Duration::from_secs(1),
-        Lasts::File => Duration::from_millis(TEMPLATE_FILE_MS),
+        Validity::Until(time) => time + Duration::from_secs(1),
+        Validity::File => Duration::from_millis(TEMPLATE_FILE_MS),
     };
     wait.max(Duration::from_secs(1))
 }
@@ -218,15 +222,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_fit_what_was_fetched() {
+    fn refresh_delay_depends_on_validity() {
         let settings = Settings::default();
-        let seconds = |lasts| wait(lasts, &settings).as_secs_f64();
+        let seconds = |validity| refresh_delay(validity, &settings).as_secs_f64();
         for _ in 0..50 {
-            assert!((270.0..=300.0).contains(&seconds(Lasts::Open)));
-            let leased = seconds(Lasts::Leased(Duration::from_secs(1_000)));
+            assert!((270.0..=300.0).contains(&seconds(Validity::Unknown)));
+            let leased = seconds(Validity::Leased(Duration::from_secs(1_000)));
             assert!((810.0..=900.0).contains(&leased), "{leased}");
         }
-        assert_eq!(seconds(Lasts::Until(Duration::from_secs(30))), 31.0);
-        assert_eq!(seconds(Lasts::Leased(Duration::ZERO)), 1.0);
+        assert_eq!(seconds(Validity::Until(Duration::from_secs(30))), 31.0);
+        assert_eq!(seconds(Validity::Leased(Duration::ZERO)), 1.0);
     }
 }

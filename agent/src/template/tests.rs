@@ -18,17 +18,17 @@ use tokio_util::sync::CancellationToken;
 use super::config::{Settings, TemplateConfig};
 use super::language::Query;
 use super::store::Store;
-use super::{Ended, TemplateError, Upstream, run};
+use super::{RenderExit, TemplateError, Upstream, run};
 use crate::session::Session;
 
 /// A fake upstream that maps paths to responses.
 #[derive(Clone, Default)]
-struct Fake(Arc<Mutex<BTreeMap<String, Json>>>);
+struct FakeUpstream(Arc<Mutex<BTreeMap<String, Json>>>);
 
-impl Fake {
-    fn set(&self, path: &str, answer: Json) {
+impl FakeUpstream {
+    fn set(&self, path: &str, response: Json) {
         let path = format!("/v1/{path}");
-        self.0.lock().unwrap().insert(path, answer);
+        self.0.lock().unwrap().insert(path, response);
     }
 
     fn kv(&self, path: &str, value: &str) {
@@ -36,13 +36,13 @@ impl Fake {
     }
 
     fn lease(&self, id: &str, seconds: u64) {
-        let answer = json!({"lease_id": id, "lease_duration": seconds, "renewable": true, "data": {"username": id}});
-        self.set("database/creds/app", answer);
+        let response = json!({"lease_id": id, "lease_duration": seconds, "renewable": true, "data": {"username": id}});
+        self.set("database/creds/app", response);
     }
 }
 
-impl Upstream for Fake {
-    async fn answer(&self, request: Request<Bytes>) -> Response<Bytes> {
+impl Upstream for FakeUpstream {
+    async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
         let found = self.0.lock().unwrap().get(request.uri().path()).cloned();
         let status = if found.is_some() { 200 } else { 404 };
         let body = Bytes::from(found.unwrap_or_default().to_string());
@@ -51,33 +51,38 @@ impl Upstream for Fake {
 }
 
 struct Agent {
-    folder: tempfile::TempDir,
-    fake: Fake,
+    dir: tempfile::TempDir,
+    fake: FakeUpstream,
     leases: broadcast::Sender<Arc<str>>,
     stop: CancellationToken,
-    task: JoinHandle<Result<Ended, TemplateError>>,
+    task: JoinHandle<Result<RenderExit, TemplateError>>,
 }
 
-const TOP: edge_keys::Table = edge_keys::Table {
+const TOP: edge_keys::KeyTable = edge_keys::KeyTable {
     stanza: "",
     about: "",
     keys: &[
-        edge_keys::key("template", edge_keys::Takes::Stanza, edge_keys::none, ""),
+        edge_keys::key(
+            "template",
+            edge_keys::ValueType::Stanza,
+            edge_keys::none,
+            "",
+        ),
         edge_keys::key(
             "template_config",
-            edge_keys::Takes::Stanza,
+            edge_keys::ValueType::Stanza,
             edge_keys::none,
             "",
         ),
         edge_keys::key(
             "env_template",
-            edge_keys::Takes::Stanza,
+            edge_keys::ValueType::Stanza,
             edge_keys::none,
             "",
         ),
-        edge_keys::key("exec", edge_keys::Takes::Stanza, edge_keys::none, ""),
+        edge_keys::key("exec", edge_keys::ValueType::Stanza, edge_keys::none, ""),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 fn read(text: &str) -> Result<TemplateConfig, ConfigError> {
@@ -92,9 +97,9 @@ fn read(text: &str) -> Result<TemplateConfig, ConfigError> {
 
 impl Agent {
     /// Starts the renderer. `@` in `config` stands for the test's directory.
-    fn start(fake: &Fake, once: bool, config: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let config = read(&config.replace('@', folder.path().to_str().unwrap())).unwrap();
+    fn start(fake: &FakeUpstream, once: bool, config: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let config = read(&config.replace('@', dir.path().to_str().unwrap())).unwrap();
         let client = Client::builder()
             .address("http://127.0.0.1:1")
             .build()
@@ -105,7 +110,7 @@ impl Agent {
             accessor: "accessor".to_owned(),
         };
         let (session, sessions) = watch::channel(Some(Arc::new(session)));
-        let (leases, ended) = broadcast::channel(10);
+        let (leases, terminated) = broadcast::channel(10);
         let stop = CancellationToken::new();
         let (upstream, stopped) = (fake.clone(), stop.clone());
         let task = tokio::spawn(async move {
@@ -114,7 +119,7 @@ impl Agent {
                 watch::channel(config).1,
                 upstream,
                 sessions,
-                ended,
+                terminated,
                 once,
                 stopped,
             )
@@ -122,7 +127,7 @@ impl Agent {
         });
         let fake = fake.clone();
         Self {
-            folder,
+            dir,
             fake,
             leases,
             stop,
@@ -131,29 +136,29 @@ impl Agent {
     }
 
     fn text(&self, file: &str) -> String {
-        std::fs::read_to_string(self.folder.path().join(file)).unwrap_or_default()
+        std::fs::read_to_string(self.dir.path().join(file)).unwrap_or_default()
     }
 
-    async fn becomes(&self, file: &str, wanted: &str) {
+    async fn wait_for_content(&self, file: &str, expected: &str) {
         for _ in 0..60_000 {
-            if self.text(file) == wanted {
+            if self.text(file) == expected {
                 return;
             }
             assert!(!self.task.is_finished(), "the renderer exited");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        panic!("{file} is {:?}, not {wanted:?}", self.text(file));
+        panic!("{file} is {:?}, not {expected:?}", self.text(file));
     }
 
-    async fn ends(self) -> Result<Ended, TemplateError> {
+    async fn shut_down(self) -> Result<RenderExit, TemplateError> {
         self.stop.cancel();
         self.task.await.unwrap()
     }
 }
 
 #[tokio::test]
-async fn a_file_follows_its_secret_and_one_command_is_for_all() {
-    let fake = Fake::default();
+async fn files_track_secrets_and_shared_command_runs_once() {
+    let fake = FakeUpstream::default();
     fake.kv("secret/data/a", "one");
     let agent = Agent::start(
         &fake,
@@ -176,28 +181,28 @@ async fn a_file_follows_its_secret_and_one_command_is_for_all() {
         }"#,
     );
     // A missing secret does not block other templates.
-    agent.becomes("first", "one").await;
-    agent.becomes("second", "2 one").await;
-    agent.becomes("runs", "x\n").await;
-    assert!(!agent.folder.path().join("late").exists());
+    agent.wait_for_content("first", "one").await;
+    agent.wait_for_content("second", "2 one").await;
+    agent.wait_for_content("runs", "x\n").await;
+    assert!(!agent.dir.path().join("late").exists());
     agent.fake.kv("secret/data/late", "there");
-    agent.becomes("late", "there").await;
+    agent.wait_for_content("late", "there").await;
 
     agent.fake.kv("secret/data/a", "two");
-    agent.becomes("first", "two").await;
-    agent.becomes("runs", "x\nx\n").await;
+    agent.wait_for_content("first", "two").await;
+    agent.wait_for_content("runs", "x\nx\n").await;
     // Deleting a secret leaves the file unchanged.
     agent.fake.0.lock().unwrap().clear();
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert_eq!(agent.text("first"), "two");
     assert_eq!(agent.text("runs"), "x\nx\n");
-    assert_eq!(agent.ends().await.unwrap(), Ended::Stopped);
+    assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Stopped);
 }
 
 /// Uses paused time, which advances whenever all tasks are idle.
 #[tokio::test(start_paused = true)]
-async fn a_lease_that_ends_makes_a_new_file() {
-    let fake = Fake::default();
+async fn terminated_lease_rerenders_the_file() {
+    let fake = FakeUpstream::default();
     fake.lease("one", 3_600);
     let agent = Agent::start(
         &fake,
@@ -207,96 +212,101 @@ async fn a_lease_that_ends_makes_a_new_file() {
           destination = "@/file"
         }"#,
     );
-    agent.becomes("file", "one").await;
+    agent.wait_for_content("file", "one").await;
     agent.fake.lease("two", 3_600);
     let before = tokio::time::Instant::now();
     agent.leases.send("another".into()).unwrap();
     agent.leases.send("one".into()).unwrap();
-    agent.becomes("file", "two").await;
+    agent.wait_for_content("file", "two").await;
     // The refetch is prompt but rate-limited, in case leases are revoked as soon as they are
     // issued.
     let passed = before.elapsed();
     assert!((1..5).contains(&passed.as_secs()), "{passed:?}");
     // Without an event, the secret is read again before its lease expires.
     agent.fake.lease("three", 3_600);
-    agent.becomes("file", "three").await;
+    agent.wait_for_content("file", "three").await;
     let passed = before.elapsed().as_secs();
     assert!((2_900..3_250).contains(&passed), "{passed}");
-    agent.ends().await.unwrap();
+    agent.shut_down().await.unwrap();
 }
 
-fn value_of(path: &str, more: &str) -> String {
+fn template_for(path: &str, more: &str) -> String {
     let contents =
         format!("{{{{ with secret \\\"{path}\\\" }}}}{{{{ .Data.data.value }}}}{{{{ end }}}}");
     format!("template {{\n contents = \"{contents}\"\n destination = \"@/file\"\n {more}\n}}\n")
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_that_ends_before_its_answer_is_read_is_asked_for_again() {
-    let fake = Fake::default();
+async fn lease_terminated_during_fetch_is_refetched() {
+    let fake = FakeUpstream::default();
     fake.lease("one", 3_600);
-    for (ended, is_soon) in [("one", true), ("another", false)] {
+    for (terminated, is_soon) in [("one", true), ("another", false)] {
         let (mut store, now) = (
             Store::new(fake.clone(), Settings::default()),
             tokio::time::Instant::now(),
         );
         store.want(&[Query::Read("database/creds/app".into())].into(), now);
         store.start(now);
-        store.lease_ended(&ended.into(), now);
-        store.news().await;
+        store.lease_terminated(&terminated.into(), now);
+        store.next_event().await;
         let wait = store.start(now).unwrap() - now;
-        assert_eq!(wait.as_secs() < 5, is_soon, "{ended}: {wait:?}");
+        assert_eq!(wait.as_secs() < 5, is_soon, "{terminated}: {wait:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_that_could_not_be_written_is_tried_again() {
-    let fake = Fake::default();
+async fn failed_write_is_retried() {
+    let fake = FakeUpstream::default();
     fake.kv("secret/data/a", "one");
-    let blocked = value_of("secret/data/a", "create_dest_dirs = false").replace("@/", "@/late/");
-    let agent = Agent::start(&fake, false, &(blocked + &value_of("secret/data/a", "")));
+    let blocked =
+        template_for("secret/data/a", "create_dest_dirs = false").replace("@/", "@/late/");
+    let agent = Agent::start(
+        &fake,
+        false,
+        &(blocked + &template_for("secret/data/a", "")),
+    );
     // Files are written in order, so the first one has failed by now.
-    agent.becomes("file", "one").await;
-    std::fs::create_dir(agent.folder.path().join("late")).unwrap();
-    agent.becomes("late/file", "one").await;
+    agent.wait_for_content("file", "one").await;
+    std::fs::create_dir(agent.dir.path().join("late")).unwrap();
+    agent.wait_for_content("late/file", "one").await;
 }
 
 #[tokio::test]
-async fn an_agent_may_end_once_all_is_written() {
-    let fake = Fake::default();
+async fn once_mode_exits_after_rendering() {
+    let fake = FakeUpstream::default();
     fake.kv("secret/data/a", "one");
-    let copies = value_of("secret/data/a", "command = \"cp @/file @/copy\"");
+    let copies = template_for("secret/data/a", "command = \"cp @/file @/copy\"");
     let agent = Agent::start(&fake, true, &copies);
-    let folder = agent.folder;
-    assert_eq!(agent.task.await.unwrap().unwrap(), Ended::Rendered);
-    assert_eq!(std::fs::read(folder.path().join("copy")).unwrap(), b"one");
+    let dir = agent.dir;
+    assert_eq!(agent.task.await.unwrap().unwrap(), RenderExit::Rendered);
+    assert_eq!(std::fs::read(dir.path().join("copy")).unwrap(), b"one");
 
-    let fails = value_of("secret/data/a", "command = \"exit 4\"");
+    let fails = template_for("secret/data/a", "command = \"exit 4\"");
     let failing = Agent::start(&fake, true, &fails);
     let error = failing.task.await.unwrap().unwrap_err().to_string();
     assert!(error.contains("exit status: 4"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_may_end_when_a_secret_is_not_to_be_had() {
+async fn exit_on_retry_failure_stops_the_agent() {
     let settings = "template_config { exit_on_retry_failure = true }\n";
-    let missing = value_of("secret/data/none", "");
-    let fake = Fake::default();
+    let missing = template_for("secret/data/none", "");
+    let fake = FakeUpstream::default();
     let agent = Agent::start(&fake, true, &format!("{settings}{missing}"));
     let error = agent.task.await.unwrap().unwrap_err().to_string();
     assert!(
         error.contains("secret/data/none") && error.contains("12 attempts"),
         "{error}"
     );
-    let lenient = value_of("secret/data/none", "error_fatal = false");
+    let lenient = template_for("secret/data/none", "error_fatal = false");
     let agent = Agent::start(&fake, true, &format!("{settings}{lenient}"));
     tokio::time::sleep(Duration::from_secs(3_000)).await;
-    assert_eq!(agent.ends().await.unwrap(), Ended::Stopped);
+    assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Stopped);
 }
 
 #[tokio::test]
-async fn a_program_gets_secrets_as_variables() {
-    let fake = Fake::default();
+async fn child_process_gets_secrets_as_variables() {
+    let fake = FakeUpstream::default();
     fake.lease("one", 3_600);
     let config = |script: &str, more: &str| {
         format!(
@@ -315,21 +325,21 @@ async fn a_program_gets_secrets_as_variables() {
         true,
         &config(waits, "restart_stop_signal = \"SIGUSR1\""),
     );
-    agent.becomes("seen", "one\n").await;
+    agent.wait_for_content("seen", "one\n").await;
     fake.lease("two", 3_600);
     agent.leases.send("one".into()).unwrap();
-    agent.becomes("seen", "one\ntwo\n").await;
+    agent.wait_for_content("seen", "one\ntwo\n").await;
     // On shutdown the child gets SIGTERM, so the exit code is 128 + 15.
-    assert_eq!(agent.ends().await.unwrap(), Ended::Exited(143));
+    assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Exited(143));
 
     let agent = Agent::start(&fake, false, &config("exit 9", ""));
-    assert_eq!(agent.task.await.unwrap().unwrap(), Ended::Exited(9));
+    assert_eq!(agent.task.await.unwrap().unwrap(), RenderExit::Exited(9));
 }
 
 #[test]
-fn stanzas_say_what_is_wrong_with_them() {
+fn invalid_stanzas_are_rejected() {
     let file = "contents = \"a\"\n destination = \"/a\"\n";
-    for (text, wanted) in [
+    for (text, expected) in [
         (
             "template { destination = \"/a\" }".to_owned(),
             "source: is required unless contents is set",
@@ -378,7 +388,7 @@ fn stanzas_say_what_is_wrong_with_them() {
         ),
     ] {
         let error = read(&text).unwrap_err().to_string();
-        assert!(error.contains(wanted), "{text}: {error}");
+        assert!(error.contains(expected), "{text}: {error}");
     }
     let json = r#"{"template": [{"contents": "a", "destination": "/a", "perms": "0640", "command": ["a", "b"]}],
       "template_config": {"static_secret_render_interval": "1m"}, "exec": {"command": ["a"]},

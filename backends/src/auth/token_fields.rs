@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 
 use serde_json::{Value, json};
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     token::{TokenParams, TokenType},
     types::{Cidrs, PolicySet, Ttl},
@@ -79,11 +79,7 @@ pub const BOUND_CIDRS: Field = Field::new(
 );
 
 // Deprecated names, which apply only if the current name is absent.
-const OLD_TTL: Field = Field::new(
-    "ttl",
-    FieldKind::Duration,
-    "Deprecated name of token_ttl.",
-);
+const OLD_TTL: Field = Field::new("ttl", FieldKind::Duration, "Deprecated name of token_ttl.");
 const OLD_MAX_TTL: Field = Field::new(
     "max_ttl",
     FieldKind::Duration,
@@ -150,15 +146,15 @@ const FIELDS: [Field; COUNT] = [
 ];
 
 /// Returns the endpoint's own fields followed by the token fields. `N` must be the total count.
-pub const fn behind<const N: usize>(own: &[Field]) -> [Field; N] {
+pub const fn appended_to<const N: usize>(own: &[Field]) -> [Field; N] {
     assert!(N == own.len() + FIELDS.len());
-    let (mut all, mut at) = ([TTL; N], 0);
-    while at < N {
-        all[at] = match at < own.len() {
-            true => own[at],
-            false => FIELDS[at - own.len()],
+    let (mut all, mut index) = ([TTL; N], 0);
+    while index < N {
+        all[index] = match index < own.len() {
+            true => own[index],
+            false => FIELDS[index - own.len()],
         };
-        at += 1;
+        index += 1;
     }
     all
 }
@@ -167,11 +163,14 @@ pub const fn behind<const N: usize>(own: &[Field]) -> [Field; N] {
 ///
 /// # Errors
 /// Fails if a name is invalid or is `root`.
-pub fn policies_of_logins(field: &Field, names: &[String]) -> Result<Vec<String>, Refusal> {
+pub fn parse_login_policies(field: &Field, names: &[String]) -> Result<Vec<String>, RequestError> {
     let policies = PolicySet::parse(names.iter().map(String::as_str));
-    let policies = policies.map_err(|error| Refusal::argument(field.name, error))?;
+    let policies = policies.map_err(|error| RequestError::argument(field.name, error))?;
     match policies.is_root() {
-        true => Err(Refusal::argument(field.name, "auth methods cannot issue root tokens")),
+        true => Err(RequestError::argument(
+            field.name,
+            "auth methods cannot issue root tokens",
+        )),
         false => Ok(policies
             .iter()
             .map(|name| name.as_str().to_owned())
@@ -208,9 +207,9 @@ impl TokenFields {
     ///
     /// # Errors
     /// Fails if a field is invalid or two fields conflict.
-    pub fn change(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
+    pub fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         // Later fields take precedence, so deprecated names come first.
-        for (fields, kept) in [
+        for (fields, stored) in [
             (&[OLD_TTL, TTL][..], &mut self.ttl_s),
             (&[OLD_MAX_TTL, MAX_TTL], &mut self.max_ttl_s),
             (&[EXPLICIT_MAX_TTL], &mut self.explicit_max_ttl_s),
@@ -218,14 +217,14 @@ impl TokenFields {
         ] {
             for field in fields {
                 if let Some(ttl) = request.duration(field)? {
-                    *kept = ttl.as_seconds();
+                    *stored = ttl.as_seconds();
                 }
             }
         }
-        if let Some(refuse) = request.boolean(&NO_DEFAULT_POLICY)? {
-            self.no_default_policy = refuse;
+        if let Some(no_default) = request.boolean(&NO_DEFAULT_POLICY)? {
+            self.no_default_policy = no_default;
         }
-        self.change_uses(request, &NUM_USES)?;
+        self.update_num_uses(request, &NUM_USES)?;
         if let Some(kind) = request.text(&TYPE)? {
             // A login cannot request a type, so `default-service` and `default-batch` are the same
             // as `service` and `batch`.
@@ -237,10 +236,10 @@ impl TokenFields {
         }
         for field in [&OLD_BOUND_CIDRS, &BOUND_CIDRS] {
             if let Some(networks) = request.networks(field)? {
-                self.bound_cidrs = networks.texts().collect();
+                self.bound_cidrs = networks.to_strings().collect();
             }
         }
-        self.change_policies(request)?;
+        self.update_policies(request)?;
         self.check()
     }
 
@@ -249,10 +248,14 @@ impl TokenFields {
     ///
     /// # Errors
     /// Fails if the value is invalid.
-    pub fn change_uses(&mut self, request: &Request<'_>, field: &Field) -> Result<(), Refusal> {
+    pub fn update_num_uses(
+        &mut self,
+        request: &Request<'_>,
+        field: &Field,
+    ) -> Result<(), RequestError> {
         if let Some(uses) = request.number(field)? {
             let uses = u32::try_from(uses);
-            self.num_uses = uses.map_err(|_| Refusal::argument(field.name, "is too large"))?;
+            self.num_uses = uses.map_err(|_| RequestError::argument(field.name, "is too large"))?;
         }
         Ok(())
     }
@@ -261,18 +264,18 @@ impl TokenFields {
     ///
     /// # Errors
     /// Fails if a name is invalid or is `root`.
-    pub fn change_policies(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
+    pub fn update_policies(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         for field in &POLICIES {
             let Some(names) = request.texts(field)? else {
                 continue;
             };
-            self.policies = policies_of_logins(field, &names)?;
+            self.policies = parse_login_policies(field, &names)?;
             break;
         }
         Ok(())
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), RequestError> {
         let (field, problem) = match self {
             _ if self.max_ttl_s > 0 && self.ttl_s > self.max_ttl_s => {
                 (TTL, "must not exceed token_max_ttl")
@@ -285,14 +288,14 @@ impl TokenFields {
             }
             _ => return Ok(()),
         };
-        Err(Refusal::argument(field.name, problem))
+        Err(RequestError::argument(field.name, problem))
     }
 
     /// Returns the settings for a new token.
     ///
     /// # Errors
     /// Fails if the record holds a value that this version does not recognize.
-    pub fn terms(&self) -> Result<TokenParams, Refusal> {
+    pub fn to_params(&self) -> Result<TokenParams, RequestError> {
         let unknown = || ReadError::Malformed {
             table: BackendRows::NAME,
         };
@@ -322,7 +325,7 @@ impl TokenFields {
     }
 
     /// Returns the fields as they appear in a read response.
-    pub fn shown(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         json!({
             "token_bound_cidrs": self.bound_cidrs,
             "token_explicit_max_ttl": self.explicit_max_ttl_s,

@@ -2,58 +2,62 @@
 
 use serde_json::{Value, json};
 use tenure_core::{
-    identity::{self, AliasChange, Name, find_alias},
-    refusal::Refusal,
+    identity::{self, AliasChange, EntityLookup, find_alias},
+    request_error::RequestError,
     state::{AliasRecord, EntityRecord},
     types::{AliasId, EntityId},
 };
 
 use super::{
-    CANONICAL_ID, CUSTOM_METADATA, ENTITY_ID, ID, MOUNT_ACCESSOR, NAME, given, list_by, meta, pairs,
+    CANONICAL_ID, CUSTOM_METADATA, ENTITY_ID, ID, MOUNT_ACCESSOR, NAME, list_by, meta, meta_json,
+    non_empty_text,
 };
 use crate::{
-    backend::{Logins, Reply},
+    backend::{LoginSupport, Reply},
     json::time,
     refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     list_by(request, |entity| {
         let aliases = entity.aliases.iter();
         aliases.map(|alias| alias.id.to_string()).collect()
     })
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = AliasId::parse(request.segment("id")).ok_or(NOT_FOUND)?;
-    let (entity, alias) = find_alias(request.context, Name::AliasId(id))?.ok_or(NOT_FOUND)?;
+    let (entity, alias) =
+        find_alias(request.context, EntityLookup::AliasId(id))?.ok_or(NOT_FOUND)?;
     Ok(Reply::json(to_json(request, &entity, &alias)?.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = match request.segment("id") {
-        "" => given(request, &ID)?,
+        "" => non_empty_text(request, &ID)?,
         id => Some(id.to_owned()),
     };
-    let id =
-        id.map(|id| AliasId::parse(&id).ok_or_else(|| Refusal::argument("id", "no alias has this ID")));
-    let entity = given(request, &CANONICAL_ID)?.or(given(request, &ENTITY_ID)?);
+    let id = id.map(|id| {
+        AliasId::parse(&id).ok_or_else(|| RequestError::argument("id", "no alias has this ID"))
+    });
+    let entity = non_empty_text(request, &CANONICAL_ID)?.or(non_empty_text(request, &ENTITY_ID)?);
     let entity = entity.map(|id| {
-        EntityId::parse(&id).ok_or_else(|| Refusal::argument(CANONICAL_ID.name, "no entity has this ID"))
+        EntityId::parse(&id)
+            .ok_or_else(|| RequestError::argument(CANONICAL_ID.name, "no entity has this ID"))
     });
     let id = id.transpose()?;
     let before = match id {
-        Some(id) => find_alias(request.context, Name::AliasId(id))?,
+        Some(id) => find_alias(request.context, EntityLookup::AliasId(id))?,
         None => None,
     };
     let (old_mount, old_name) = before.map(|(_, alias)| (alias.mount, alias.name)).unzip();
-    let mount = given(request, &MOUNT_ACCESSOR)?.or(old_mount);
-    let name = given(request, &NAME)?.or(old_name);
+    let mount = non_empty_text(request, &MOUNT_ACCESSOR)?.or(old_mount);
+    let name = non_empty_text(request, &NAME)?.or(old_name);
     let change = AliasChange {
         entity: entity.transpose()?,
         name: match (&mount, name) {
-            (Some(mount), Some(name)) => Some(spelled(request, mount, &name)?),
+            (Some(mount), Some(name)) => Some(normalize_name(request, mount, &name)?),
             (_, name) => name,
         },
         mount,
@@ -68,7 +72,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     ))
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if let Some(id) = AliasId::parse(request.segment("id")) {
         let plan = identity::delete_alias(request.context, id, request.random)?;
         request.txn.append(plan.txn);
@@ -78,20 +82,24 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 /// Normalizes an alias name as the auth method with this accessor does, so that its logins find the
 /// alias.
-pub(super) fn spelled(scope: &Scope<'_>, accessor: &str, name: &str) -> Result<String, Refusal> {
-    let mounts = scope.context.cache.mounts.of(scope.context.view)?;
+pub(super) fn normalize_name(
+    scope: &Scope<'_>,
+    accessor: &str,
+    name: &str,
+) -> Result<String, RequestError> {
+    let mounts = scope.context.cache.mounts.singleton(scope.context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|mount| mount.accessor == accessor);
-    let logins = mount.and_then(Logins::of);
-    Ok(logins.map_or_else(|| name.to_owned(), |logins| logins.spell(name)))
+    let logins = mount.and_then(LoginSupport::for_mount);
+    Ok(logins.map_or_else(|| name.to_owned(), |logins| logins.normalize_name(name)))
 }
 
 pub(super) fn to_json(
     scope: &Scope<'_>,
     entity: &EntityRecord,
     alias: &AliasRecord,
-) -> Result<Value, Refusal> {
-    let mounts = scope.context.cache.mounts.of(scope.context.view)?;
+) -> Result<Value, RequestError> {
+    let mounts = scope.context.cache.mounts.singleton(scope.context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     // An alias outlives its auth method.
     let mount = mounts.find(|mount| mount.accessor == alias.mount);
@@ -99,10 +107,10 @@ pub(super) fn to_json(
     Ok(json!({
         "canonical_id": entity.id.to_string(),
         "creation_time": time(alias.created),
-        "custom_metadata": pairs(&alias.custom_metadata),
+        "custom_metadata": meta_json(&alias.custom_metadata),
         "id": alias.id.to_string(),
         "last_update_time": time(alias.updated),
-        "metadata": pairs(&alias.metadata),
+        "metadata": meta_json(&alias.metadata),
         "mount_accessor": alias.mount,
         "mount_path": path.unwrap_or_default(),
         "mount_type": mount.map_or("", |mount| mount.backend.as_str()),

@@ -8,14 +8,14 @@ mod tests;
 
 use serde_json::{Value, json};
 use tenure_core::{
-    identity::{self, EntityChange, Name},
-    refusal::Refusal,
+    identity::{self, EntityChange, EntityLookup},
+    request_error::RequestError,
     state::EntityRecord,
     types::{AliasId, EntityId, Meta, PolicySet},
 };
 
 use crate::{
-    backend::{Backend, Endpoint, Kind, Reply, Verb},
+    backend::{Backend, Endpoint, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     json::time,
     refusals::{NO_SUCH_PATH, NOT_FOUND},
@@ -84,7 +84,7 @@ const ALIAS: &[Field] = &[
 /// The backend.
 pub static BACKEND: Backend = Backend {
     name: "identity",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: None,
     built_in: true,
     help: "Manages entities, the identities that own tokens. A login creates an entity unless \
@@ -99,12 +99,7 @@ pub static BACKEND: Backend = Backend {
                 "Create an entity, or update the one with the given ID or name.",
             )
         },
-        Endpoint::new(
-            Verb::List,
-            "entity/id",
-            list_ids,
-            "List entity IDs.",
-        ),
+        Endpoint::new(Verb::List, "entity/id", list_ids, "List entity IDs."),
         Endpoint::new(
             Verb::Read,
             "entity/id/{id}",
@@ -126,12 +121,7 @@ pub static BACKEND: Backend = Backend {
             delete_entity,
             "Delete an entity by ID. Its tokens can no longer be used.",
         ),
-        Endpoint::new(
-            Verb::List,
-            "entity/name",
-            list_names,
-            "List entity names.",
-        ),
+        Endpoint::new(Verb::List, "entity/name", list_names, "List entity names."),
         Endpoint::new(
             Verb::Read,
             "entity/name/{name}",
@@ -205,25 +195,25 @@ pub static BACKEND: Backend = Backend {
 };
 
 /// Returns a string field, treating an empty string as absent.
-fn given(request: &Request<'_>, field: &Field) -> Result<Option<String>, Refusal> {
+fn non_empty_text(request: &Request<'_>, field: &Field) -> Result<Option<String>, RequestError> {
     Ok(request.text(field)?.filter(|text| !text.is_empty()))
 }
 
-fn meta(request: &Request<'_>, field: &Field) -> Result<Option<Meta>, Refusal> {
+fn meta(request: &Request<'_>, field: &Field) -> Result<Option<Meta>, RequestError> {
     let Some(entries) = request.map(field)? else {
         return Ok(None);
     };
     let entries = entries
         .into_iter()
         .filter_map(|(key, value)| Some((key, value?)));
-    let meta = Meta::new(entries).map_err(|error| Refusal::argument(field.name, error))?;
+    let meta = Meta::new(entries).map_err(|error| RequestError::argument(field.name, error))?;
     Ok(Some(meta))
 }
 
 /// Returns the entity that the path identifies.
-fn of_path(scope: &Scope<'_>) -> Result<Option<EntityRecord>, Refusal> {
+fn entity_from_path(scope: &Scope<'_>) -> Result<Option<EntityRecord>, RequestError> {
     let found = match (scope.segment("id"), scope.segment("name")) {
-        ("", name) => identity::find(scope.context, Name::Entity(name))?,
+        ("", name) => identity::find(scope.context, EntityLookup::Entity(name))?,
         (id, _) => match EntityId::parse(id) {
             Some(id) => identity::read(scope.context, &id)?,
             None => None,
@@ -232,20 +222,21 @@ fn of_path(scope: &Scope<'_>) -> Result<Option<EntityRecord>, Refusal> {
     Ok(found.map(|entity| EntityRecord::clone(&entity)))
 }
 
-fn read_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let entity = of_path(request)?.ok_or(NOT_FOUND)?;
+fn read_entity(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let entity = entity_from_path(request)?.ok_or(NOT_FOUND)?;
     Ok(Reply::json(entity_json(request, &entity)?.to_string()))
 }
 
-fn write_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn write_entity(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = match request.segment("id") {
-        "" => given(request, &ID)?,
+        "" => non_empty_text(request, &ID)?,
         id => Some(id.to_owned()),
     };
-    let id = id
-        .map(|id| EntityId::parse(&id).ok_or_else(|| Refusal::argument("id", "no entity has this ID")));
+    let id = id.map(|id| {
+        EntityId::parse(&id).ok_or_else(|| RequestError::argument("id", "no entity has this ID"))
+    });
     let name = match request.segment("name") {
-        "" => given(request, &NAME)?,
+        "" => non_empty_text(request, &NAME)?,
         name => Some(name.to_owned()),
     };
     let policies = request.texts(&POLICIES)?;
@@ -255,7 +246,7 @@ fn write_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         name,
         disabled: request.boolean(&DISABLED)?,
         metadata: meta(request, &METADATA)?,
-        policies: policies.map_err(|error| Refusal::argument(POLICIES.name, error))?,
+        policies: policies.map_err(|error| RequestError::argument(POLICIES.name, error))?,
     };
     let plan = identity::write(
         request.context,
@@ -274,8 +265,8 @@ fn write_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-fn delete_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    if let Some(entity) = of_path(request)? {
+fn delete_entity(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    if let Some(entity) = entity_from_path(request)? {
         let plan = identity::delete(request.context, &entity.id)?;
         request.txn.append(plan.txn);
     }
@@ -286,7 +277,7 @@ fn delete_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 fn list_by(
     request: &Request<'_>,
     names: impl FnMut(EntityRecord) -> Vec<String>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, RequestError> {
     let after = request.page.start(EntityId::from_slice)?;
     let page = identity::list(request.context, after.as_ref(), request.page.limit)?;
     let keys: Vec<_> = page.entities.into_iter().flat_map(names).collect();
@@ -302,18 +293,18 @@ fn list_by(
     })
 }
 
-fn list_ids(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     list_by(request, |entity| vec![entity.id.to_string()])
 }
 
-fn list_names(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     list_by(request, |entity| vec![entity.name])
 }
 
 /// Looks up an entity. Returns an empty response if there is no match.
-fn look_up(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let text = |field| given(request, field);
-    let asked = (
+fn look_up(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let text = |field| non_empty_text(request, field);
+    let criteria = (
         text(&ID)?,
         text(&NAME)?,
         text(&ALIAS_ID)?,
@@ -321,22 +312,24 @@ fn look_up(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         text(&ALIAS_MOUNT)?,
     );
     let context = request.context;
-    let found = match &asked {
+    let found = match &criteria {
         (Some(id), None, None, None, None) => match EntityId::parse(id) {
             Some(id) => identity::read(context, &id)?,
             None => None,
         },
-        (None, Some(name), None, None, None) => identity::find(context, Name::Entity(name))?,
+        (None, Some(name), None, None, None) => {
+            identity::find(context, EntityLookup::Entity(name))?
+        }
         (None, None, Some(id), None, None) => match AliasId::parse(id) {
-            Some(id) => identity::find(context, Name::AliasId(id))?,
+            Some(id) => identity::find(context, EntityLookup::AliasId(id))?,
             None => None,
         },
         (None, None, None, Some(name), Some(mount)) => {
-            let name = alias::spelled(request, mount, name)?;
-            identity::find(context, Name::Alias(mount, &name))?
+            let name = alias::normalize_name(request, mount, name)?;
+            identity::find(context, EntityLookup::Alias(mount, &name))?
         }
         _ => {
-            return Err(Refusal::invalid(
+            return Err(RequestError::invalid(
                 "specify exactly one of id, name, alias_id, or alias_name with \
                  alias_mount_accessor",
             ));
@@ -348,7 +341,7 @@ fn look_up(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     }
 }
 
-fn entity_json(scope: &Scope<'_>, entity: &EntityRecord) -> Result<Value, Refusal> {
+fn entity_json(scope: &Scope<'_>, entity: &EntityRecord) -> Result<Value, RequestError> {
     let aliases = entity.aliases.iter();
     let aliases = aliases.map(|alias| alias::to_json(scope, entity, alias));
     let policies = entity.policies.iter().map(|name| name.as_str());
@@ -358,13 +351,13 @@ fn entity_json(scope: &Scope<'_>, entity: &EntityRecord) -> Result<Value, Refusa
         "disabled": entity.disabled,
         "id": entity.id.to_string(),
         "last_update_time": time(entity.updated),
-        "metadata": pairs(&entity.metadata),
+        "metadata": meta_json(&entity.metadata),
         "name": entity.name,
         "policies": policies.collect::<Vec<_>>(),
     }))
 }
 
-fn pairs(meta: &Meta) -> Value {
+fn meta_json(meta: &Meta) -> Value {
     meta.iter()
         .map(|(key, value)| (key.to_owned(), value.into()))
         .collect::<serde_json::Map<_, _>>()

@@ -4,26 +4,26 @@ use super::*;
 use crate::{auth::userpass, testing::*};
 
 /// Returns a cluster with userpass at `auth/up` and the user ann, and the mount's accessor.
-fn world(seed: u64) -> (TestCluster, String) {
-    let mut world = TestCluster::new(seed);
-    world.mount("auth/up", &userpass::BACKEND);
-    let accessor = world.rows::<tenure_core::state::Mounts>()[0].value[0]
+fn cluster(seed: u64) -> (TestCluster, String) {
+    let mut cluster = TestCluster::new(seed);
+    cluster.mount("auth/up", &userpass::BACKEND);
+    let accessor = cluster.rows::<tenure_core::state::Mounts>()[0].value[0]
         .accessor
         .clone();
     let ann = json!({"password": "pw", "policies": "p"});
-    world.write("auth/up/users/ann", ann).unwrap();
-    (world, accessor)
+    cluster.write("auth/up/users/ann", ann).unwrap();
+    (cluster, accessor)
 }
 
 #[test]
-fn an_entity_is_found_by_all_that_leads_to_it() {
-    let (mut world, mount) = world(1);
-    let proof = json!({"password": "pw"});
-    let made = world.log_in("auth/up/login/ann", proof).unwrap();
-    let id = made.info.entity.unwrap().to_string();
+fn entity_is_found_by_id_name_and_alias() {
+    let (mut world, mount) = cluster(1);
+    let credentials = json!({"password": "pw"});
+    let created = world.log_in("auth/up/login/ann", credentials).unwrap();
+    let id = created.info.entity.unwrap().to_string();
     let path = format!("identity/entity/id/{id}");
-    let shown = world.read(&path).unwrap();
-    let alias = &shown["aliases"][0];
+    let data = world.read(&path).unwrap();
+    let alias = &data["aliases"][0];
     assert_eq!(
         (&alias["name"], &alias["mount_path"], &alias["mount_type"]),
         (&json!("ann"), &json!("auth/up/"), &json!("userpass"))
@@ -34,57 +34,57 @@ fn an_entity_is_found_by_all_that_leads_to_it() {
             json!({"name": "Ann", "metadata": {"team": "x"}, "policies": "a,B"}),
         )
         .unwrap();
-    let shown = world.read("identity/entity/name/ANN").unwrap();
+    let data = world.read("identity/entity/name/ANN").unwrap();
     assert_eq!(
-        (&shown["id"], &shown["policies"], &shown["metadata"]),
+        (&data["id"], &data["policies"], &data["metadata"]),
         (&json!(id), &json!(["a", "b"]), &json!({"team": "x"}))
     );
-    for asked in [
+    for criteria in [
         json!({"id": id}),
         json!({"name": "ann", "id": ""}),
         json!({"alias_id": alias["id"]}),
         json!({"alias_name": "ann", "alias_mount_accessor": mount}),
     ] {
-        let found = world.write("identity/lookup/entity", asked.clone());
-        assert_eq!(found.unwrap(), shown, "{asked}");
+        let found = world.write("identity/lookup/entity", criteria.clone());
+        assert_eq!(found.unwrap(), data, "{criteria}");
     }
-    let nobody = world.write("identity/lookup/entity", json!({"name": "bob"}));
-    assert_eq!(nobody.unwrap(), Value::Null);
-    for asked in [
+    let no_match = world.write("identity/lookup/entity", json!({"name": "bob"}));
+    assert_eq!(no_match.unwrap(), Value::Null);
+    for criteria in [
         json!({}),
         json!({"name": "ann", "id": id}),
         json!({"alias_name": "ann"}),
     ] {
-        let refused = world.write("identity/lookup/entity", asked);
-        assert_eq!(reason(refused), "INVALID_ARGUMENT");
+        let result = world.write("identity/lookup/entity", criteria);
+        assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
 }
 
 /// For a case-insensitive auth method, a login finds the alias regardless of the case it was
 /// written in.
 #[test]
-fn an_alias_is_spelled_as_its_auth_method_does() {
-    let (mut world, mount) = world(3);
+fn alias_name_is_normalized_by_auth_method() {
+    let (mut world, mount) = cluster(3);
     let alias = json!({"name": "ANN", "mount_accessor": mount});
     let alias = world.write("identity/entity-alias", alias).unwrap();
     let again = json!({"name": "aNN", "mount_accessor": mount});
     let again = world.write("identity/entity-alias", again).unwrap();
     assert_eq!(again, alias);
-    let made = world.log_in("auth/up/login/Ann", json!({"password": "pw"}));
-    let entity = made.unwrap().info.entity.unwrap().to_string();
+    let created = world.log_in("auth/up/login/Ann", json!({"password": "pw"}));
+    let entity = created.unwrap().info.entity.unwrap().to_string();
     assert_eq!(alias["canonical_id"], entity);
     let path = format!("identity/entity-alias/id/{}", alias["id"].as_str().unwrap());
     assert_eq!(world.read(&path).unwrap()["name"], "ann");
     world.write(&path, json!({"name": "Bob"})).unwrap();
     assert_eq!(world.read(&path).unwrap()["name"], "bob");
-    let asked = json!({"alias_name": "BOB", "alias_mount_accessor": mount});
-    let found = world.write("identity/lookup/entity", asked).unwrap();
+    let criteria = json!({"alias_name": "BOB", "alias_mount_accessor": mount});
+    let found = world.write("identity/lookup/entity", criteria).unwrap();
     assert_eq!(found["id"], entity);
 }
 
 #[test]
 fn entities_and_aliases_are_managed() {
-    let (mut world, mount) = world(2);
+    let (mut world, mount) = cluster(2);
     for list in ["entity/id", "entity/name", "entity-alias/id"] {
         let none = world.list(&format!("identity/{list}"));
         assert_eq!(reason(none), "SECRET_NOT_FOUND", "{list}");
@@ -98,8 +98,8 @@ fn entities_and_aliases_are_managed() {
     let alias = world.write("identity/entity-alias", alias).unwrap();
     assert_eq!(alias["canonical_id"], ann["id"]);
     // The alias maps the login to the disabled entity.
-    let refused = world.log_in("auth/up/login/ann", json!({"password": "pw"}));
-    assert_eq!(reason(refused), "WRONG_CREDENTIALS");
+    let result = world.log_in("auth/up/login/ann", json!({"password": "pw"}));
+    assert_eq!(reason(result), "WRONG_CREDENTIALS");
 
     let path = format!("identity/entity-alias/id/{}", alias["id"].as_str().unwrap());
     let change = json!({"custom_metadata": {"k": "v"}});
@@ -129,7 +129,7 @@ fn entities_and_aliases_are_managed() {
             json!({"name": "x", "mount_accessor": "none"}),
         ),
     ] {
-        let refused = world.write(&format!("identity/{path}"), data);
-        assert_eq!(reason(refused), "INVALID_ARGUMENT", "{path}");
+        let result = world.write(&format!("identity/{path}"), data);
+        assert_eq!(reason(result), "INVALID_ARGUMENT", "{path}");
     }
 }

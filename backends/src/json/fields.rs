@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost_types::Duration;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     types::{
         Ttl,
         limits::{JSON_DEPTH_MAX, JSON_VALUES_MAX},
@@ -44,22 +44,24 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the body is malformed, exceeds a limit, or is not an object.
-    pub fn of_json(body: &[u8]) -> Result<Self, Refusal> {
+    pub fn from_json(body: &[u8]) -> Result<Self, RequestError> {
         let body = body.trim_ascii();
         if body.is_empty() {
             return Ok(Self::default());
         }
-        let broken = "the body is not valid JSON";
-        let text = std::str::from_utf8(body).map_err(|_| Refusal::invalid(broken))?;
+        let malformed = "the body is not valid JSON";
+        let text = std::str::from_utf8(body).map_err(|_| RequestError::invalid(malformed))?;
         match object(text, BOUNDS, Reader::skip) {
             Ok(Some(fields)) => Ok(fields.into()),
             Ok(None) if text == "null" => Ok(Self::default()),
-            Ok(None) => Err(Refusal::invalid("the body must be a JSON object")),
-            Err(JsonError::Beyond(what, max)) => {
+            Ok(None) => Err(RequestError::invalid("the body must be a JSON object")),
+            Err(JsonError::LimitExceeded(what, max)) => {
                 let message = format!("the body has more than {max} {what}");
-                Err(Refusal::invalid(message))
+                Err(RequestError::invalid(message))
             }
-            Err(JsonError::Broken | JsonError::Unreadable) => Err(Refusal::invalid(broken)),
+            Err(JsonError::Malformed | JsonError::InvalidValue) => {
+                Err(RequestError::invalid(malformed))
+            }
         }
     }
 
@@ -67,11 +69,13 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if there are too many pairs.
-    pub fn of_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
+    pub fn from_pairs(
+        pairs: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, RequestError> {
         let mut fields: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (count, (name, value)) in pairs.into_iter().enumerate() {
             if count >= JSON_STRINGS_MAX / 2 {
-                return Err(Refusal::invalid("the form has too many fields"));
+                return Err(RequestError::invalid("the form has too many fields"));
             }
             let value = serde_json::Value::from(value).to_string();
             fields.entry(name).or_default().push(value);
@@ -110,8 +114,8 @@ impl Fields {
     /// Removes a field if it equals `text`, and returns whether it did.
     pub fn take_text(&mut self, name: &str, text: &str) -> bool {
         let given = self.0.get(name).and_then(|given| string(given));
-        let is_it = given.is_some_and(|given| given == text);
-        is_it && self.0.remove(name).is_some()
+        let is_match = given.is_some_and(|given| given == text);
+        is_match && self.0.remove(name).is_some()
     }
 
     /// Returns the name and JSON text of each field that has not been taken.
@@ -124,7 +128,7 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the value is a list or an object.
-    pub fn text(&mut self, name: &'static str) -> Result<String, Refusal> {
+    pub fn text(&mut self, name: &'static str) -> Result<String, RequestError> {
         self.optional_text(name).map(Option::unwrap_or_default)
     }
 
@@ -132,10 +136,12 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the value is a list or an object.
-    pub fn optional_text(&mut self, name: &'static str) -> Result<Option<String>, Refusal> {
+    pub fn optional_text(&mut self, name: &'static str) -> Result<Option<String>, RequestError> {
         let given = self.take(name);
         given
-            .map(|value| text(&value).ok_or_else(|| Refusal::argument(name, "must be a string")))
+            .map(|value| {
+                text(&value).ok_or_else(|| RequestError::argument(name, "must be a string"))
+            })
             .transpose()
     }
 
@@ -144,7 +150,7 @@ impl Fields {
     ///
     /// # Errors
     /// See [`Self::text`].
-    pub fn handle(&mut self, name: &'static str) -> Result<String, Refusal> {
+    pub fn handle(&mut self, name: &'static str) -> Result<String, RequestError> {
         self.text(name).map(|text| text.trim().to_owned())
     }
 
@@ -152,9 +158,9 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the value is not valid base64.
-    pub fn base64(&mut self, name: &'static str) -> Result<Vec<u8>, Refusal> {
+    pub fn base64(&mut self, name: &'static str) -> Result<Vec<u8>, RequestError> {
         let text = self.text(name)?;
-        base64(&text).ok_or_else(|| Refusal::argument(name, "must be valid base64"))
+        base64(&text).ok_or_else(|| RequestError::argument(name, "must be valid base64"))
     }
 
     /// Takes a scalar and parses it with `read`, treating an empty string as absent.
@@ -163,7 +169,7 @@ impl Fields {
         name: &'static str,
         problem: &str,
         read: impl FnOnce(&str) -> Option<T>,
-    ) -> Result<Option<T>, Refusal> {
+    ) -> Result<Option<T>, RequestError> {
         let Some(value) = self.take(name) else {
             return Ok(None);
         };
@@ -173,7 +179,7 @@ impl Fields {
             text => {
                 let read = text.and_then(read);
                 read.map(Some)
-                    .ok_or_else(|| Refusal::argument(name, problem))
+                    .ok_or_else(|| RequestError::argument(name, problem))
             }
         }
     }
@@ -182,7 +188,7 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the value is not a boolean.
-    pub fn flag(&mut self, name: &'static str) -> Result<Option<bool>, Refusal> {
+    pub fn flag(&mut self, name: &'static str) -> Result<Option<bool>, RequestError> {
         self.scalar(name, "must be true or false", boolean)
     }
 
@@ -190,7 +196,7 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the value is not an integer or is too large.
-    pub fn integer(&mut self, name: &'static str) -> Result<Option<i64>, Refusal> {
+    pub fn integer(&mut self, name: &'static str) -> Result<Option<i64>, RequestError> {
         self.scalar(name, "must be a whole number", |digits| {
             // Some languages have only floating-point numbers, so accept a zero fraction.
             let digits = match digits.split_once('.') {
@@ -205,25 +211,25 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the value is not an integer or is out of range.
-    pub fn count(&mut self, name: &'static str) -> Result<Option<u32>, Refusal> {
+    pub fn count(&mut self, name: &'static str) -> Result<Option<u32>, RequestError> {
         let number = self.integer(name)?.map(u32::try_from).transpose();
-        number.map_err(|_| Refusal::argument(name, "must be between 0 and 4294967295"))
+        number.map_err(|_| RequestError::argument(name, "must be between 0 and 4294967295"))
     }
 
     /// Takes a duration: seconds, or a string such as "90", "1h30m" or "2d".
     ///
     /// # Errors
     /// Fails if the value is not a duration or is negative.
-    pub fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, Refusal> {
-        let is_truth = |text: &String| text == "true" || text == "false";
-        if self.0.get(name).is_some_and(is_truth) {
-            return Err(Refusal::argument(name, "must be a duration"));
+    pub fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, RequestError> {
+        let is_boolean = |text: &String| text == "true" || text == "false";
+        if self.0.get(name).is_some_and(is_boolean) {
+            return Err(RequestError::argument(name, "must be a duration"));
         }
         let read = |text: &str| Some(text.parse::<Ttl>());
         let Some(ttl) = self.scalar(name, "must be a duration", read)? else {
             return Ok(None);
         };
-        let ttl = ttl.map_err(|error| Refusal::argument(name, error))?;
+        let ttl = ttl.map_err(|error| RequestError::argument(name, error))?;
         Ok(Some(Duration {
             seconds: i64::try_from(ttl.as_seconds()).unwrap_or(i64::MAX),
             nanos: 0,
@@ -234,7 +240,10 @@ impl Fields {
     ///
     /// # Errors
     /// See [`Self::texts`].
-    pub fn given_texts(&mut self, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+    pub fn optional_texts(
+        &mut self,
+        name: &'static str,
+    ) -> Result<Option<Vec<String>>, RequestError> {
         match self.0.contains_key(name) {
             true => self.texts(name).map(Some),
             false => Ok(None),
@@ -245,33 +254,33 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if an item is not a string.
-    pub fn texts(&mut self, name: &'static str) -> Result<Vec<String>, Refusal> {
+    pub fn texts(&mut self, name: &'static str) -> Result<Vec<String>, RequestError> {
         let value = self.take(name).filter(|value| value != "\"\"");
         let Some(value) = value else {
             return Ok(Vec::new());
         };
         let items = items(&value).unwrap_or_else(|| vec![&value]);
         let texts: Option<Vec<String>> = items.into_iter().map(text).collect();
-        texts.ok_or_else(|| Refusal::argument(name, "must be a list of strings"))
+        texts.ok_or_else(|| RequestError::argument(name, "must be a list of strings"))
     }
 
     /// Takes a nested object and returns its fields.
     ///
     /// # Errors
     /// Fails if the value is not an object.
-    pub fn fields(&mut self, name: &'static str) -> Result<Self, Refusal> {
+    pub fn fields(&mut self, name: &'static str) -> Result<Self, RequestError> {
         match self.take(name) {
             None => Ok(Self::default()),
             Some(value) => match inner_object(&value) {
                 Some(fields) => Ok(fields.into()),
-                None => Err(Refusal::argument(name, "must be an object")),
+                None => Err(RequestError::argument(name, "must be an object")),
             },
         }
     }
 
     /// Puts back the unused fields of a nested object as `name.field`, so that the warning includes
     /// them.
-    pub fn leave(&mut self, name: &'static str, rest: Self) {
+    pub fn restore_unused(&mut self, name: &'static str, rest: Self) {
         let rest = rest.0.into_iter();
         self.0
             .extend(rest.map(|(key, value)| (format!("{name}.{key}"), value)));
@@ -281,7 +290,7 @@ impl Fields {
     ///
     /// # Errors
     /// Fails if the value is not an object of scalars.
-    pub fn text_map(&mut self, name: &'static str) -> Result<Vec<(String, String)>, Refusal> {
+    pub fn text_map(&mut self, name: &'static str) -> Result<Vec<(String, String)>, RequestError> {
         let Some(value) = self.take(name) else {
             return Ok(Vec::new());
         };
@@ -291,7 +300,7 @@ impl Fields {
                 .map(|(key, value)| Some((key, text(value)?)))
                 .collect()
         });
-        texts.ok_or_else(|| Refusal::argument(name, "must be an object of strings"))
+        texts.ok_or_else(|| RequestError::argument(name, "must be an object of strings"))
     }
 }
 
@@ -314,74 +323,77 @@ mod tests {
     use super::*;
 
     fn fields(body: &str) -> Fields {
-        match Fields::of_json(body.as_bytes()) {
+        match Fields::from_json(body.as_bytes()) {
             Ok(fields) => fields,
             Err(error) => panic!("{body}: {error}"),
         }
     }
 
-    fn refused(body: &str) -> String {
-        match Fields::of_json(body.as_bytes()) {
+    fn parse_error(body: &str) -> String {
+        match Fields::from_json(body.as_bytes()) {
             Ok(_) => panic!("accepted: {body:.80}"),
             Err(error) => error.to_string(),
         }
     }
 
     #[test]
-    fn nothing_is_an_empty_object_and_only_an_object_is_a_body() {
+    fn body_must_be_empty_null_or_object() {
         for body in ["", "  \n", "null", " null ", "{}"] {
             assert!(fields(body).0.is_empty(), "{body}");
         }
         for body in ["[]", "[{}]", "1", "\"a\"", "true", "{}{}", "{\"a\":", "x"] {
-            refused(body);
+            parse_error(body);
         }
     }
 
     #[test]
-    fn a_refusal_says_what_is_wrong_and_quotes_nothing() {
+    fn errors_name_the_problem_without_quoting_input() {
         for body in ["{\"a\":", "x", "{}{}", "{\"a\":\"\\ud800\"}"] {
-            assert_eq!(refused(body), "the body is not valid JSON");
+            assert_eq!(parse_error(body), "the body is not valid JSON");
         }
-        assert_eq!(refused("[]"), "the body must be a JSON object");
+        assert_eq!(parse_error("[]"), "the body must be a JSON object");
         let digits = "1".repeat(JSON_NUMBER_BYTES_MAX + 1);
         let keys: Vec<_> = (0..=JSON_STRINGS_MAX)
             .map(|n| format!("\"{n}\":0"))
             .collect();
         let many = vec!["[]"; JSON_VALUES_MAX].join(",");
-        for (body, wanted) in [
+        for (body, expected) in [
             (format!("{{\"a\":{digits}}}"), "256 bytes in a number"),
             (format!("{{{}}}", keys.join(",")), "10000 strings"),
             (format!("{{\"a\":[{many}]}}"), "20000 values"),
             ("{\"a\":".repeat(65), "64 levels"),
         ] {
-            assert_eq!(refused(&body), format!("the body has more than {wanted}"));
+            assert_eq!(
+                parse_error(&body),
+                format!("the body has more than {expected}")
+            );
         }
-        assert!(Fields::of_json(b"{\"a\":\"\xff\"}").is_err());
+        assert!(Fields::from_json(b"{\"a\":\"\xff\"}").is_err());
     }
 
     #[test]
-    fn of_equal_names_the_last_counts() {
+    fn last_duplicate_field_wins() {
         let mut all = fields(r#"{"b":0,"a":1,"a":"x","a":2}"#);
         assert_eq!(all.integer("a").ok().flatten(), Some(2));
         assert_eq!(all.to_json(), r#"{"b":0}"#);
     }
 
     #[test]
-    fn a_form_is_texts_and_lists_of_them() {
+    fn form_fields_become_strings_and_lists() {
         let pair = |pair: &str| (pair[..1].to_owned(), pair[1..].to_owned());
         let pairs = ["a1", "bx \"y\"", "d1", "d2", "e"].map(pair);
-        let mut form = Fields::of_pairs(pairs).ok().unwrap();
+        let mut form = Fields::from_pairs(pairs).ok().unwrap();
         let text = r#"{"a":"1","b":"x \"y\"","d":["1","2"],"e":""}"#;
         assert_eq!(form.to_json(), text);
         assert_eq!(form.count("a").ok().flatten(), Some(1));
         assert_eq!(form.texts("d").unwrap_or_default(), ["1", "2"]);
         let many = (0..=JSON_STRINGS_MAX / 2).map(|n| (n.to_string(), String::new()));
-        assert!(Fields::of_pairs(many).is_err());
+        assert!(Fields::from_pairs(many).is_err());
     }
 
     #[test]
     fn durations_are_seconds_or_text() {
-        for (body, wanted) in [
+        for (body, expected) in [
             ("60", 60),
             ("\"60\"", 60),
             ("\"60s\"", 60),
@@ -392,7 +404,7 @@ mod tests {
         ] {
             let read = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
             let seconds = read.ok().flatten().map(|ttl| ttl.seconds);
-            assert_eq!(seconds, Some(wanted), "{body}");
+            assert_eq!(seconds, Some(expected), "{body}");
         }
         for body in ["null", "\"\""] {
             let read = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
@@ -416,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn types_are_taken_with_lenience() {
+    fn types_are_coerced_leniently() {
         let mut all = fields(
             r#"{"n":"7","m":7,"big":12345678901234567890123,"b":"true","c":false,"one":"a,b",
                 "many":["a",1],"map":{"a":1,"b":true,"c":"x","d":12345678901234567890123},"bad":[[]]}"#,
@@ -437,9 +449,9 @@ mod tests {
         assert_eq!(values, ["1", "true", "x", "12345678901234567890123"]);
         assert!(all.texts("bad").is_err());
         assert!(all.text("absent").is_ok_and(|text| text.is_empty()));
-        for wrong in ["\"many\"", "-1", "4294967296"] {
-            let body = format!(r#"{{"a":{wrong}}}"#);
-            assert!(fields(&body).count("a").is_err(), "{wrong}");
+        for invalid in ["\"many\"", "-1", "4294967296"] {
+            let body = format!(r#"{{"a":{invalid}}}"#);
+            assert!(fields(&body).count("a").is_err(), "{invalid}");
         }
         assert!(fields(r#"{"a":"x"}"#).flag("a").is_err());
         assert!(fields(r#"{"a":"x"}"#).text_map("a").is_err());
@@ -452,7 +464,7 @@ mod tests {
         let mut all = fields(r#"{"a":{"b":1,"c":"x"},"known":1,"zeta":{}}"#);
         let mut inner = all.fields("a").ok().unwrap();
         assert!(matches!(inner.integer("b"), Ok(Some(1))));
-        all.leave("a", inner);
+        all.restore_unused("a", inner);
         assert!(all.text("known").is_ok());
         let unused: Vec<_> = all.unused().collect();
         assert_eq!(unused, [("a.c", "\"x\""), ("zeta", "{}")]);
@@ -460,8 +472,8 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_may_be_written_with_a_point() {
-        for (body, wanted) in [
+    fn integers_may_have_zero_fraction() {
+        for (body, expected) in [
             ("100", Some(100)),
             ("100.0", Some(100)),
             ("\"7\"", Some(7)),
@@ -471,7 +483,7 @@ mod tests {
             ("\"x\"", None),
         ] {
             let read = fields(&format!("{{\"n\":{body}}}")).integer("n");
-            assert_eq!(read.ok().flatten(), wanted, "{body}");
+            assert_eq!(read.ok().flatten(), expected, "{body}");
         }
     }
 }

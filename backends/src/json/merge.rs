@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
 use super::{Bounds, JsonError, Reader};
@@ -18,7 +18,7 @@ struct Node<'a> {
 }
 
 /// Applies a merge patch (RFC 7396). Both arguments must be objects.
-pub(crate) fn merge(target: &str, patch: &str) -> Result<Zeroizing<String>, Refusal> {
+pub(crate) fn merge(target: &str, patch: &str) -> Result<Zeroizing<String>, RequestError> {
     let (fields, changes) = (read(target)?, read(patch)?);
     // Reserve the maximum size, so that no reallocation leaves a copy of the secret in memory.
     let mut out = Zeroizing::new(String::with_capacity(target.len() + patch.len()));
@@ -27,16 +27,16 @@ pub(crate) fn merge(target: &str, patch: &str) -> Result<Zeroizing<String>, Refu
 }
 
 /// Returns an object's keys without their values, down to `depth` levels.
-pub(crate) fn subkeys(text: &str, depth: u64) -> Result<Zeroizing<String>, Refusal> {
+pub(crate) fn subkeys(text: &str, depth: u64) -> Result<Zeroizing<String>, RequestError> {
     let mut out = Zeroizing::new(String::new());
     names_into(&mut out, &read(text)?, depth);
     Ok(out)
 }
 
 /// Parses JSON that has already been checked against the limits.
-fn read(text: &str) -> Result<Fields<'_>, Refusal> {
+fn read(text: &str) -> Result<Fields<'_>, RequestError> {
     Reader::read(text, Bounds::NONE, fields)
-        .map_err(|_| Refusal::argument("data", "must be a JSON object"))
+        .map_err(|_| RequestError::argument("data", "must be a JSON object"))
 }
 
 fn fields<'a>(reader: &mut Reader<'a>) -> Result<Fields<'a>, JsonError> {
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn objects_are_merged_and_the_rest_stays_as_it_is_written() {
+    fn merge_preserves_text_of_other_values() {
         for (target, patch, merged) in [
             ("{}", "{}", "{}"),
             (
@@ -143,11 +143,14 @@ mod tests {
     #[test]
     fn subkeys_hold_no_value() {
         let text = r#"{"a":{"b":{"c":"x"},"d":{ }},"e":[{"f":1}],"g":true}"#;
-        let of = |depth| subkeys(text, depth).unwrap().to_string();
-        assert_eq!(of(1), r#"{"a":null,"e":null,"g":null}"#);
-        assert_eq!(of(2), r#"{"a":{"b":null,"d":null},"e":null,"g":null}"#);
+        let at_depth = |depth| subkeys(text, depth).unwrap().to_string();
+        assert_eq!(at_depth(1), r#"{"a":null,"e":null,"g":null}"#);
         assert_eq!(
-            of(9),
+            at_depth(2),
+            r#"{"a":{"b":null,"d":null},"e":null,"g":null}"#
+        );
+        assert_eq!(
+            at_depth(9),
             r#"{"a":{"b":{"c":null},"d":null},"e":null,"g":null}"#
         );
     }

@@ -36,15 +36,15 @@ pub(crate) const DATA_BOUNDS: Bounds = Bounds {
 pub(crate) fn object<'a>(
     text: &'a str,
     bounds: Bounds,
-    pass: fn(&mut Reader<'a>) -> Result<(), JsonError>,
+    read_value: fn(&mut Reader<'a>) -> Result<(), JsonError>,
 ) -> Result<Option<Object<'a>>, JsonError> {
     Reader::read(text, bounds, |reader| {
         if reader.peek() != Some(b'{') {
-            return pass(reader).map(|()| None);
+            return read_value(reader).map(|()| None);
         }
         let mut fields = Object::new();
         reader.object(|reader, name| {
-            fields.insert(name, reader.with_text(pass)?.0);
+            fields.insert(name, reader.with_text(read_value)?.0);
             Ok(())
         })?;
         Ok(Some(fields))

@@ -32,13 +32,13 @@ impl Bounds {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JsonError {
     /// The input is not valid JSON.
-    Broken,
+    Malformed,
     /// The input contains a number that is out of range or a string with an invalid escape.
-    Unreadable,
+    InvalidValue,
     /// The input exceeds the named limit.
-    Beyond(&'static str, usize),
+    LimitExceeded(&'static str, usize),
 }
-use JsonError::{Broken, Unreadable};
+use JsonError::{InvalidValue, Malformed};
 
 type Result<T> = std::result::Result<T, JsonError>;
 
@@ -47,7 +47,7 @@ pub(crate) struct Reader<'a> {
     rest: &'a str,
     bounds: Bounds,
     /// The remaining allowance under each limit.
-    left: Bounds,
+    remaining: Bounds,
 }
 
 impl<'a> Reader<'a> {
@@ -60,12 +60,12 @@ impl<'a> Reader<'a> {
         let mut reader = Self {
             rest: text,
             bounds,
-            left: bounds,
+            remaining: bounds,
         };
         let value = value(&mut reader)?;
         match reader.peek() {
             None => Ok(value),
-            Some(_) => Err(Broken),
+            Some(_) => Err(Malformed),
         }
     }
 
@@ -85,11 +85,11 @@ impl<'a> Reader<'a> {
     }
 
     fn expect(&mut self, byte: u8) -> Result<()> {
-        self.take(byte).then_some(()).ok_or(Broken)
+        self.take(byte).then_some(()).ok_or(Malformed)
     }
 
     fn split(&mut self, at: usize) -> Result<&'a str> {
-        let (before, after) = self.rest.split_at_checked(at).ok_or(Broken)?;
+        let (before, after) = self.rest.split_at_checked(at).ok_or(Malformed)?;
         self.rest = after;
         Ok(before)
     }
@@ -130,7 +130,7 @@ impl<'a> Reader<'a> {
             },
             // Parse from the digits, so that an integer too large for a float keeps its exact
             // value.
-            _ => Value::Number(Number::parse(self.number()?).ok_or(Unreadable)?),
+            _ => Value::Number(Number::parse(self.number()?).ok_or(InvalidValue)?),
         })
     }
 
@@ -167,8 +167,8 @@ impl<'a> Reader<'a> {
     ) -> Result<()> {
         self.count_value()?;
         self.expect(open)?;
-        let levels = self.left.levels;
-        self.left.levels = less(levels, "levels", self.bounds.levels)?;
+        let levels = self.remaining.levels;
+        self.remaining.levels = decrement(levels, "levels", self.bounds.levels)?;
         if !self.take(close) {
             loop {
                 part(self)?;
@@ -178,7 +178,7 @@ impl<'a> Reader<'a> {
                 self.expect(b',')?;
             }
         }
-        self.left.levels = levels;
+        self.remaining.levels = levels;
         Ok(())
     }
 
@@ -189,15 +189,15 @@ impl<'a> Reader<'a> {
     }
 
     fn count_value(&mut self) -> Result<()> {
-        self.left.values = less(self.left.values, "values", self.bounds.values)?;
+        self.remaining.values = decrement(self.remaining.values, "values", self.bounds.values)?;
         Ok(())
     }
 
     fn literal(&mut self) -> Result<Cow<'a, str>> {
         if self.peek() != Some(b'"') {
-            return Err(Broken);
+            return Err(Malformed);
         }
-        self.left.strings = less(self.left.strings, "strings", self.bounds.strings)?;
+        self.remaining.strings = decrement(self.remaining.strings, "strings", self.bounds.strings)?;
         let bytes = self.rest.as_bytes();
         let (mut end, mut is_plain) = (1, true);
         loop {
@@ -207,7 +207,7 @@ impl<'a> Reader<'a> {
                     is_plain = false;
                     end += 2;
                 }
-                None | Some(0..b' ') => return Err(Broken),
+                None | Some(0..b' ') => return Err(Malformed),
                 Some(_) => end += 1,
             }
         }
@@ -217,7 +217,7 @@ impl<'a> Reader<'a> {
             // `serde_json` handles escapes and surrogate pairs.
             None => serde_json::from_str(literal)
                 .map(Cow::Owned)
-                .map_err(|_| Unreadable),
+                .map_err(|_| InvalidValue),
         }
     }
 
@@ -226,27 +226,32 @@ impl<'a> Reader<'a> {
         self.count_value()?;
         let mut words = ["true", "false", "null"].into_iter();
         let found = words.find(|word| self.rest.starts_with(word));
-        self.split(found.ok_or(Broken)?.len())
+        self.split(found.ok_or(Malformed)?.len())
     }
 
     /// Reads a number and returns its raw text.
     fn number(&mut self) -> Result<&'a str> {
         self.count_value()?;
-        let of_number = |c: char| matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E');
-        let length = self.rest.find(|c| !of_number(c)).unwrap_or(self.rest.len());
+        let is_number_char = |c: char| matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E');
+        let length = self
+            .rest
+            .find(|c| !is_number_char(c))
+            .unwrap_or(self.rest.len());
         if length > self.bounds.number_bytes {
-            return Err(JsonError::Beyond(
+            return Err(JsonError::LimitExceeded(
                 "bytes in a number",
                 self.bounds.number_bytes,
             ));
         }
         let digits = self.split(length)?;
-        is_number(digits).then_some(digits).ok_or(Broken)
+        is_number(digits).then_some(digits).ok_or(Malformed)
     }
 }
 
-fn less(left: usize, what: &'static str, bound: usize) -> Result<usize> {
-    left.checked_sub(1).ok_or(JsonError::Beyond(what, bound))
+fn decrement(remaining: usize, what: &'static str, bound: usize) -> Result<usize> {
+    remaining
+        .checked_sub(1)
+        .ok_or(JsonError::LimitExceeded(what, bound))
 }
 
 /// Checks the grammar of RFC 8259: `-? (0 | [1-9][0-9]*) (. [0-9]+)? ([eE] [+-]? [0-9]+)?`.
@@ -280,19 +285,19 @@ mod tests {
     }
 
     /// Converts a `serde_json` value to the form that policies compare.
-    fn as_seen(value: Other) -> Value<'static> {
+    fn to_policy_value(value: Other) -> Value<'static> {
         match value {
             Other::Null => Value::Null,
             Other::Bool(boolean) => Value::Bool(boolean),
             Other::Number(number) => Value::Number(Number::parse(&number.to_string()).unwrap()),
             Other::String(text) => Value::Text(text.into()),
-            Other::Array(items) => Value::List(items.into_iter().map(as_seen).collect()),
+            Other::Array(items) => Value::List(items.into_iter().map(to_policy_value).collect()),
             Other::Object(_) => Value::Map(Default::default()),
         }
     }
 
     #[test]
-    fn it_agrees_with_another_reader() {
+    fn reader_agrees_with_serde_json() {
         for text in [
             "null",
             " true ",
@@ -305,7 +310,7 @@ mod tests {
             r#"{"a":"\"]}"}"#,
         ] {
             let other = serde_json::from_str(text).unwrap();
-            assert!(read(text) == Ok(as_seen(other)), "{text}");
+            assert!(read(text) == Ok(to_policy_value(other)), "{text}");
         }
         for text in [
             "",
@@ -348,7 +353,7 @@ mod tests {
 
     /// Randomly mutated documents are accepted or rejected exactly as `serde_json` does.
     #[test]
-    fn changed_texts_are_read_as_another_reader_reads_them() {
+    fn reader_agrees_with_serde_json_on_mutated_input() {
         const BYTES: &[u8] = b"{}[]:,\"\\ \n-+.01289aeEnulltrfsu\x00\x7f";
         let base: &[u8] =
             br#"[1,-2.5,"x\u00e4\\",{"b":null,"d":["\ud83d\ude00"]},true,[[],{}],0,"y"]"#;
@@ -375,7 +380,7 @@ mod tests {
             let skipped = Reader::read(&text, Bounds::NONE, Reader::skip);
             match serde_json::from_str::<Other>(&text) {
                 Ok(other) => {
-                    assert!(value == Ok(as_seen(other)), "{text}");
+                    assert!(value == Ok(to_policy_value(other)), "{text}");
                     assert!(skipped.is_ok(), "{text}");
                     good += 1;
                 }
@@ -406,7 +411,7 @@ mod tests {
             );
         }
         // Policies cannot compare a number of this size.
-        assert!(read("1E400") == Err(Unreadable));
+        assert!(read("1E400") == Err(InvalidValue));
     }
 
     #[test]
@@ -428,14 +433,14 @@ mod tests {
                 |text: &str| Reader::read(text, BOUNDS, Reader::skip),
             ] {
                 assert_eq!(read(&good), Ok(()), "{what}");
-                let refused = read(&bad);
-                assert!(matches!(refused, Err(JsonError::Beyond(of, _)) if of == what));
+                let result = read(&bad);
+                assert!(matches!(result, Err(JsonError::LimitExceeded(limit, _)) if limit == what));
             }
         }
     }
 
     #[test]
-    fn a_text_is_given_as_it_was_written() {
+    fn raw_text_is_preserved() {
         let mut found = Vec::new();
         let text = r#" { "a" : [ 1 , 2.50 ] , "\u0062":"\u0062" , "a": null } "#;
         let fields = |reader: &mut Reader<'_>| {

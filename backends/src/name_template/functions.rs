@@ -20,7 +20,7 @@ use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_RANDOM_CHARS_MAX, TEMPLATE_UUID
 /// The number of hash characters that `truncate_sha256` appends.
 const HASH_CHARS: usize = 8;
 
-type Called = Result<Value, TemplateError>;
+type FunctionResult = Result<Value, TemplateError>;
 
 /// Adds all functions to a template.
 pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) -> Template {
@@ -30,70 +30,79 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
         template.func(name, move |args| bounded(name, args))
     });
     let (seconds, millis) = (now.get() / 1_000, now.get());
-    let one = |args: &[Value], change: fn(&str) -> String| short(change(&shown(args.first())));
+    let map_arg =
+        |args: &[Value], change: fn(&str) -> String| checked_text(change(&arg_text(args.first())));
     template
         .func("random", characters(random))
         .func("uuid", uuids(random))
         .func("unix_time", move |_| Ok(text(seconds.to_string())))
         .func("unix_time_millis", move |_| Ok(text(millis.to_string())))
         .func("timestamp", move |args| {
-            short(go_time::format(now, &shown(args.first())))
+            checked_text(go_time::format(now, &arg_text(args.first())))
         })
         .func("truncate", |args| {
-            let (length, value) = (length(args, 1)?, shown(args.get(1)));
-            Ok(text(cut(&value, length)))
+            let (length, value) = (length(args, 1)?, arg_text(args.get(1)));
+            Ok(text(truncate(&value, length)))
         })
         .func("truncate_sha256", |args| {
-            let (length, value) = (length(args, HASH_CHARS + 1)?, shown(args.get(1)));
+            let (length, value) = (length(args, HASH_CHARS + 1)?, arg_text(args.get(1)));
             if value.len() <= length {
                 return Ok(text(value));
             }
-            let kept = cut(&value, length - HASH_CHARS);
-            let rest = value.strip_prefix(kept).unwrap_or_default();
-            Ok(text(format!("{kept}{}", cut(&hash(rest), HASH_CHARS))))
+            let prefix = truncate(&value, length - HASH_CHARS);
+            let rest = value.strip_prefix(prefix).unwrap_or_default();
+            Ok(text(format!(
+                "{prefix}{}",
+                truncate(&hash(rest), HASH_CHARS)
+            )))
         })
-        .func("sha256", move |args| one(args, hash))
-        .func("uppercase", move |args| one(args, str::to_uppercase))
-        .func("lowercase", move |args| one(args, str::to_lowercase))
-        .func("hex", move |args| one(args, |text| hex::encode(text)))
+        .func("sha256", move |args| map_arg(args, hash))
+        .func("uppercase", move |args| map_arg(args, str::to_uppercase))
+        .func("lowercase", move |args| map_arg(args, str::to_lowercase))
+        .func("hex", move |args| map_arg(args, |text| hex::encode(text)))
         .func("base64", move |args| {
-            one(args, |text| STANDARD.encode(text))
+            map_arg(args, |text| STANDARD.encode(text))
         })
         .func("decode_hex", |args| {
-            decoded(hex::decode(shown(args.first())).ok())
+            decoded(hex::decode(arg_text(args.first())).ok())
         })
         .func("decode_base64", |args| {
-            decoded(STANDARD.decode(shown(args.first())).ok())
+            decoded(STANDARD.decode(arg_text(args.first())).ok())
         })
         .func("glob", |args| {
-            are_short(args)?;
-            let (pattern, value) = (shown(args.first()), shown(args.get(1)));
-            Ok(Value::Bool(fits(&pattern, &value)))
+            check_args_size(args)?;
+            let (pattern, value) = (arg_text(args.first()), arg_text(args.get(1)));
+            Ok(Value::Bool(glob_matches(&pattern, &value)))
         })
         .func("replace", |args| {
-            are_short(args)?;
-            let (from, to) = (shown(args.first()), shown(args.get(1)));
-            short(shown(args.get(2)).replace(&from, &to))
+            check_args_size(args)?;
+            let (from, to) = (arg_text(args.first()), arg_text(args.get(1)));
+            checked_text(arg_text(args.get(2)).replace(&from, &to))
         })
 }
 
 /// Returns the `random` function. The characters are generated in advance, because a template
 /// cannot borrow the random source.
-fn characters(random: &mut dyn Random) -> impl Fn(&[Value]) -> Called + Send + Sync + use<> {
-    let (mut drawn, used) = (String::new(), AtomicUsize::new(0));
-    push_base62(random, TEMPLATE_RANDOM_CHARS_MAX, &mut drawn);
+fn characters(
+    random: &mut dyn Random,
+) -> impl Fn(&[Value]) -> FunctionResult + Send + Sync + use<> {
+    let (mut generated, used) = (String::new(), AtomicUsize::new(0));
+    push_base62(random, TEMPLATE_RANDOM_CHARS_MAX, &mut generated);
     move |args| {
         let count = length(args, 0)?;
         let from = used.fetch_add(count, Relaxed);
-        let part = drawn.get(from..from.saturating_add(count));
-        let most = TEMPLATE_RANDOM_CHARS_MAX;
-        part.map(text)
-            .ok_or_else(|| failed(format!("a template can generate at most {most} random characters")))
+        let part = generated.get(from..from.saturating_add(count));
+        let max = TEMPLATE_RANDOM_CHARS_MAX;
+        part.map(text).ok_or_else(|| {
+            failed(format!(
+                "a template can generate at most {max} random characters"
+            ))
+        })
     }
 }
 
-fn uuids(random: &mut dyn Random) -> impl Fn(&[Value]) -> Called + Send + Sync + use<> {
-    let drawn: [String; TEMPLATE_UUIDS_MAX] = std::array::from_fn(|_| {
+fn uuids(random: &mut dyn Random) -> impl Fn(&[Value]) -> FunctionResult + Send + Sync + use<> {
+    let generated: [String; TEMPLATE_UUIDS_MAX] = std::array::from_fn(|_| {
         let digits = hex::encode(array::<16>(random));
         let parts = [0..8, 8..12, 12..16, 16..20, 20..32];
         let parts = parts.map(|part| digits.get(part).unwrap_or_default());
@@ -101,36 +110,40 @@ fn uuids(random: &mut dyn Random) -> impl Fn(&[Value]) -> Called + Send + Sync +
     });
     let used = AtomicUsize::new(0);
     move |_| {
-        let drawn = drawn.get(used.fetch_add(1, Relaxed)).map(text);
-        drawn.ok_or_else(|| failed(format!("a template can generate at most {TEMPLATE_UUIDS_MAX} UUIDs")))
+        let generated = generated.get(used.fetch_add(1, Relaxed)).map(text);
+        generated.ok_or_else(|| {
+            failed(format!(
+                "a template can generate at most {TEMPLATE_UUIDS_MAX} UUIDs"
+            ))
+        })
     }
 }
 
 /// Calls a built-in function with limits on its input and output. Otherwise a template that
 /// repeatedly doubles a string could exhaust memory.
-fn bounded(name: &str, args: &[Value]) -> Called {
-    are_short(args)?;
-    let places: String = (0..args.len())
+fn bounded(name: &str, args: &[Value]) -> FunctionResult {
+    check_args_size(args)?;
+    let arguments: String = (0..args.len())
         .map(|index| format!(" (index . {index})"))
         .collect();
-    let call = Template::new("").parse(&format!("{{{{{name}{places}}}}}"))?;
-    short(call.execute_to_string(&Value::from(args.to_vec()))?)
+    let call = Template::new("").parse(&format!("{{{{{name}{arguments}}}}}"))?;
+    checked_text(call.execute_to_string(&Value::from(args.to_vec()))?)
 }
 
-fn are_short(args: &[Value]) -> Result<(), TemplateError> {
-    let bytes = args.iter().map(|arg| shown(Some(arg)).len()).sum();
-    is_short(bytes)
+fn check_args_size(args: &[Value]) -> Result<(), TemplateError> {
+    let bytes = args.iter().map(|arg| arg_text(Some(arg)).len()).sum();
+    check_size(bytes)
 }
 
-fn short(value: String) -> Called {
-    is_short(value.len()).map(|()| text(value))
+fn checked_text(value: String) -> FunctionResult {
+    check_size(value.len()).map(|()| text(value))
 }
 
-fn is_short(bytes: usize) -> Result<(), TemplateError> {
-    let most = TEMPLATE_BYTES_MAX;
-    match bytes <= most {
+fn check_size(bytes: usize) -> Result<(), TemplateError> {
+    let max = TEMPLATE_BYTES_MAX;
+    match bytes <= max {
         true => Ok(()),
-        false => Err(failed(format!("a string exceeds {most} bytes"))),
+        false => Err(failed(format!("a string exceeds {max} bytes"))),
     }
 }
 
@@ -142,24 +155,24 @@ pub(super) fn text(value: impl AsRef<str>) -> Value {
     Value::String(Arc::from(value.as_ref()))
 }
 
-fn shown(value: Option<&Value>) -> String {
+fn arg_text(value: Option<&Value>) -> String {
     value.map_or_else(String::new, ToString::to_string)
 }
 
-fn decoded(bytes: Option<Vec<u8>>) -> Called {
+fn decoded(bytes: Option<Vec<u8>>) -> FunctionResult {
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    short(text.ok_or_else(|| failed("failed to decode a string".to_owned()))?)
+    checked_text(text.ok_or_else(|| failed("failed to decode a string".to_owned()))?)
 }
 
 /// Returns the first argument as a length of at least `min`.
-fn length(args: &[Value], least: usize) -> Result<usize, TemplateError> {
+fn length(args: &[Value], min: usize) -> Result<usize, TemplateError> {
     let number = args.first().and_then(Value::as_int);
     let number = number.and_then(|number| usize::try_from(number).ok());
-    let number = number.filter(|number| *number >= least);
-    number.ok_or_else(|| failed(format!("the length argument must be at least {least}")))
+    let number = number.filter(|number| *number >= min);
+    number.ok_or_else(|| failed(format!("the length argument must be at least {min}")))
 }
 
-fn cut(text: &str, length: usize) -> &str {
+fn truncate(text: &str, length: usize) -> &str {
     text.get(..text.floor_char_boundary(length)).unwrap_or(text)
 }
 
@@ -168,7 +181,7 @@ fn hash(text: &str) -> String {
 }
 
 /// Returns whether `text` matches a pattern in which `*` matches any characters.
-pub(crate) fn fits(pattern: &str, text: &str) -> bool {
+pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else {
         return pattern == text;
     };
@@ -179,7 +192,7 @@ pub(crate) fn fits(pattern: &str, text: &str) -> bool {
     let end = parts.pop().unwrap_or_default();
     for part in parts {
         match text.split_once(part) {
-            Some((_, behind)) => text = behind,
+            Some((_, after)) => text = after,
             None => return false,
         }
     }

@@ -4,19 +4,19 @@
 pub(crate) mod functions;
 
 use gotmpl::{Template, Value};
-use tenure_core::{random::Random, refusal::Refusal, types::UnixMillis};
+use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis};
 
 use self::functions::text;
-use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_TURNS_MAX};
+use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_ITERATIONS_MAX};
 
 /// Rejects a template that is invalid or that produces the same name twice.
 pub(crate) fn check(
     field: &str,
     mut name: impl FnMut() -> Result<String, String>,
-) -> Result<(), Refusal> {
-    let mut name = || name().map_err(|problem| Refusal::argument(field, problem));
+) -> Result<(), RequestError> {
+    let mut name = || name().map_err(|problem| RequestError::argument(field, problem));
     match name()? == name()? {
-        true => Err(Refusal::argument(
+        true => Err(RequestError::argument(
             field,
             "must produce a unique name each time; use the random function",
         )),
@@ -35,10 +35,12 @@ pub(crate) fn render<const N: usize>(
     random: &mut dyn Random,
 ) -> Result<String, String> {
     if template.len() > TEMPLATE_BYTES_MAX {
-        return Err(format!("a template must be at most {TEMPLATE_BYTES_MAX} bytes"));
+        return Err(format!(
+            "a template must be at most {TEMPLATE_BYTES_MAX} bytes"
+        ));
     }
     // An unnamed template cannot call itself.
-    let empty = Template::new("").max_range_iters(TEMPLATE_TURNS_MAX);
+    let empty = Template::new("").max_range_iters(TEMPLATE_ITERATIONS_MAX);
     let template = functions::add(empty, now, random).parse(template);
     let data = Value::from_entries(entries.map(|(name, value)| (name.to_owned(), text(value))));
     let template = template.map_err(|error| error.to_string())?;

@@ -7,14 +7,14 @@ use serde_json::json;
 use tenure_core::{
     mount::{PASSWORD_POLICIES, built_in_id},
     policy::decode_base64,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendKey, BackendRows},
     token::Context,
 };
 
 pub(crate) use self::policy::Policy;
 use crate::{
-    backend::{Backend, Endpoint, Kind, Reply, Verb},
+    backend::{Backend, Endpoint, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     records::{self, Record},
     refusals::{NO_SUCH_PATH, NOT_FOUND},
@@ -33,7 +33,7 @@ const POLICY: Field = Field::new(
 /// The backend.
 pub static BACKEND: Backend = Backend {
     name: "password-policy",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: None,
     built_in: true,
     help: "Defines how passwords for external systems, such as those of database users, are \
@@ -49,7 +49,12 @@ pub static BACKEND: Backend = Backend {
                 "passwords are generated from the operating system's entropy",
             )
             .with_default("platform")],
-            ..Endpoint::new(Verb::Write, "{name}", write, "Create or replace a password policy.")
+            ..Endpoint::new(
+                Verb::Write,
+                "{name}",
+                write,
+                "Create or replace a password policy.",
+            )
         },
         Endpoint::new(
             Verb::Delete,
@@ -72,12 +77,12 @@ pub static BACKEND: Backend = Backend {
 
 /// A stored policy, as its original text.
 #[derive(prost::Message)]
-struct Kept {
+struct StoredPolicy {
     #[prost(string, tag = "1")]
     text: String,
 }
 
-impl Record for Kept {
+impl Record for StoredPolicy {
     const KIND: u8 = 0;
 }
 
@@ -85,50 +90,50 @@ impl Record for Kept {
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub(crate) fn find(context: Context<'_>, name: &str) -> Result<Option<Policy>, Refusal> {
+pub(crate) fn find(context: Context<'_>, name: &str) -> Result<Option<Policy>, RequestError> {
     let view = context.view;
     let mount = built_in_id(view, PASSWORD_POLICIES);
-    let key = BackendKey::new(view.barrier(), mount, Kept::KIND, name);
+    let key = BackendKey::new(view.barrier(), mount, StoredPolicy::KIND, name);
     let Some(row) = view.get::<BackendRows>(&key)? else {
         return Ok(None);
     };
-    let kept: Kept = records::decode(&row.value)?;
-    Policy::parse(&kept.text).map(Some)
+    let stored: StoredPolicy = records::decode(&row.value)?;
+    Policy::parse(&stored.text).map(Some)
 }
 
-fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
-    Ok(scope.get::<Kept>(scope.segment("name"))?.is_some())
+fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
+    Ok(scope.get::<StoredPolicy>(scope.segment("name"))?.is_some())
 }
 
-fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    request.list::<Kept>()
+fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.list::<StoredPolicy>()
 }
 
-fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let kept = request.get::<Kept>(request.segment("name"))?;
-    let kept = kept.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(json!({ POLICY.name: kept.text }).to_string()))
+fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let stored = request.get::<StoredPolicy>(request.segment("name"))?;
+    let stored = stored.ok_or(NOT_FOUND)?;
+    Ok(Reply::json(json!({ POLICY.name: stored.text }).to_string()))
 }
 
-fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut text = request.text(&POLICY)?.unwrap_or_default();
     if let Ok(decoded) = decode_base64(&text) {
         text = decoded;
     }
     Policy::parse(&text)?;
-    request.put(request.segment("name"), &Kept { text })?;
+    request.put(request.segment("name"), &StoredPolicy { text })?;
     Ok(Reply::default())
 }
 
-fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name").to_owned();
-    request.delete::<Kept>(&name);
+    request.delete::<StoredPolicy>(&name);
     Ok(Reply::default())
 }
 
-fn generate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn generate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let policy = find(request.context, request.segment("name"))?.ok_or(NOT_FOUND)?;
     let password = policy.generate(request.random);
-    let shown = json!({ "password": password.expose() });
-    Ok(Reply::json(shown.to_string()))
+    let data = json!({ "password": password.expose() });
+    Ok(Reply::json(data.to_string()))
 }

@@ -6,11 +6,13 @@ use std::collections::BTreeSet;
 use tenure_core::{
     hcl::{self, Block, Item, Node, NodeKind, Scalar},
     random::{Random, below},
-    refusal::Refusal,
+    request_error::RequestError,
     types::Secret,
 };
 
-use crate::limits::{PASSWORD_CHARS, PASSWORD_CHARSET_MAX, PASSWORD_DRAWS_MAX, PASSWORD_RULES_MAX};
+use crate::limits::{
+    PASSWORD_ATTEMPTS_MAX, PASSWORD_CHARS, PASSWORD_CHARSET_MAX, PASSWORD_RULES_MAX,
+};
 
 const LENGTH: &str = "length";
 const RULE: &str = "rule";
@@ -57,52 +59,54 @@ impl Policy {
     ///
     /// # Errors
     /// Fails if the policy is malformed or no password can satisfy it.
-    pub fn parse(text: &str) -> Result<Self, Refusal> {
+    pub fn parse(text: &str) -> Result<Self, RequestError> {
         let (mut length, mut rules) = (None, Vec::new());
-        for item in hcl::read(text).map_err(wrong)?.items {
+        for item in hcl::read(text).map_err(invalid_policy)?.items {
             match item.key.text.as_str() {
-                LENGTH => length = Some(whole(&item.node, LENGTH)?),
+                LENGTH => length = Some(parse_count(&item.node, LENGTH)?),
                 RULE => {
-                    for block in item.into_blocks(1).map_err(wrong)? {
+                    for block in item.into_blocks(1).map_err(invalid_policy)? {
                         rules.push(Rule::read(block)?);
                     }
                 }
-                _ => return Err(wrong(format!("{}: unknown key", item.key.at))),
+                _ => return Err(invalid_policy(format!("{}: unknown key", item.key.at))),
             }
         }
         let policy = Self {
-            length: length.ok_or_else(|| wrong("length is missing"))?,
+            length: length.ok_or_else(|| invalid_policy("length is missing"))?,
             rules,
         };
         policy.check()?;
         Ok(policy)
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), RequestError> {
         if !PASSWORD_CHARS.contains(&self.length) {
             let (from, to) = (PASSWORD_CHARS.start(), PASSWORD_CHARS.end());
-            return Err(wrong(format!(
-                "length must be {from} to {to}"
-            )));
+            return Err(invalid_policy(format!("length must be {from} to {to}")));
         }
         if self.rules.len() > PASSWORD_RULES_MAX {
             let problem = format!("must have at most {PASSWORD_RULES_MAX} rules");
-            return Err(wrong(problem));
+            return Err(invalid_policy(problem));
         }
         let all = self.charset();
         if all.is_empty() || all.len() > PASSWORD_CHARSET_MAX {
-            let problem = format!("the rules must contain 1 to {PASSWORD_CHARSET_MAX} distinct characters in total");
-            return Err(wrong(problem));
+            let problem = format!(
+                "the rules must contain 1 to {PASSWORD_CHARSET_MAX} distinct characters in total"
+            );
+            return Err(invalid_policy(problem));
         }
         if all.iter().any(|character| character.is_control()) {
-            return Err(wrong("a charset contains a control character"));
+            return Err(invalid_policy("a charset contains a control character"));
         }
         if self.rules.iter().any(|rule| rule.charset.is_empty()) {
-            return Err(wrong("a rule has no charset"));
+            return Err(invalid_policy("a rule has no charset"));
         }
-        let least = self.rules.iter().map(|rule| rule.min_chars);
-        match least.fold(0, usize::saturating_add) > self.length {
-            true => Err(wrong("the rules require more characters than length allows")),
+        let minimums = self.rules.iter().map(|rule| rule.min_chars);
+        match minimums.fold(0, usize::saturating_add) > self.length {
+            true => Err(invalid_policy(
+                "the rules require more characters than length allows",
+            )),
             false => Ok(()),
         }
     }
@@ -121,33 +125,34 @@ impl Policy {
     /// shuffles.
     pub fn generate(&self, random: &mut dyn Random) -> Secret<String> {
         let all = self.charset();
-        for _ in 0..PASSWORD_DRAWS_MAX {
-            let drawn: Vec<_> = (0..self.length)
-                .filter_map(|_| one_of(&all, random))
+        for _ in 0..PASSWORD_ATTEMPTS_MAX {
+            let candidate: Vec<_> = (0..self.length)
+                .filter_map(|_| random_char(&all, random))
                 .collect();
-            if self.rules.iter().all(|rule| rule.is_met(&drawn)) {
-                return Secret::new(drawn.into_iter().collect());
+            if self.rules.iter().all(|rule| rule.is_met(&candidate)) {
+                return Secret::new(candidate.into_iter().collect());
             }
         }
-        let mut drawn = Vec::with_capacity(self.length);
+        let mut candidate = Vec::with_capacity(self.length);
         for rule in &self.rules {
-            drawn.extend((0..rule.min_chars).filter_map(|_| one_of(&rule.charset, random)));
+            candidate
+                .extend((0..rule.min_chars).filter_map(|_| random_char(&rule.charset, random)));
         }
-        while drawn.len() < self.length {
-            drawn.extend(one_of(&all, random));
+        while candidate.len() < self.length {
+            candidate.extend(random_char(&all, random));
         }
-        for last in (1..drawn.len()).rev() {
+        for last in (1..candidate.len()).rev() {
             let other = below(random, u8::try_from(last + 1).unwrap_or(u8::MAX));
-            drawn.swap(last, usize::from(other));
+            candidate.swap(last, usize::from(other));
         }
-        Secret::new(drawn.into_iter().collect())
+        Secret::new(candidate.into_iter().collect())
     }
 }
 
 impl Rule {
-    fn read(block: Block) -> Result<Self, Refusal> {
+    fn read(block: Block) -> Result<Self, RequestError> {
         if !matches!(block.labels.as_slice(), [kind] if kind.text == CHARSET) {
-            return Err(wrong(format!(
+            return Err(invalid_policy(format!(
                 "{}: only \"charset\" rules are supported",
                 block.at
             )));
@@ -159,9 +164,14 @@ impl Rule {
                     let characters: BTreeSet<char> = text.text.chars().collect();
                     rule.charset = characters.into_iter().collect();
                 }
-                (CHARSET, _) => return Err(wrong(format!("{}: charset must be a string", node.at))),
-                (MIN_CHARS | "min_chars", _) => rule.min_chars = whole(&node, MIN_CHARS)?,
-                _ => return Err(wrong(format!("{}: unknown key", key.at))),
+                (CHARSET, _) => {
+                    return Err(invalid_policy(format!(
+                        "{}: charset must be a string",
+                        node.at
+                    )));
+                }
+                (MIN_CHARS | "min_chars", _) => rule.min_chars = parse_count(&node, MIN_CHARS)?,
+                _ => return Err(invalid_policy(format!("{}: unknown key", key.at))),
             }
         }
         Ok(rule)
@@ -173,26 +183,31 @@ impl Rule {
     }
 }
 
-fn one_of(characters: &[char], random: &mut dyn Random) -> Option<char> {
+fn random_char(characters: &[char], random: &mut dyn Random) -> Option<char> {
     let count = u8::try_from(characters.len()).unwrap_or(u8::MAX);
     characters.get(usize::from(below(random, count))).copied()
 }
 
-fn whole(node: &Node, name: &str) -> Result<usize, Refusal> {
+fn parse_count(node: &Node, name: &str) -> Result<usize, RequestError> {
     let text = match &node.kind {
         NodeKind::Number(text) => text,
         NodeKind::Text(word) => &word.text,
         _ => "",
     };
     let number = match hcl::number(text) {
-        Some(Scalar::Whole(number)) => usize::try_from(number).ok(),
+        Some(Scalar::Integer(number)) => usize::try_from(number).ok(),
         _ => None,
     };
-    number.ok_or_else(|| wrong(format!("{}: {name} must be a non-negative integer", node.at)))
+    number.ok_or_else(|| {
+        invalid_policy(format!(
+            "{}: {name} must be a non-negative integer",
+            node.at
+        ))
+    })
 }
 
-fn wrong(problem: impl std::fmt::Display) -> Refusal {
-    Refusal::argument("policy", problem)
+fn invalid_policy(problem: impl std::fmt::Display) -> RequestError {
+    RequestError::argument("policy", problem)
 }
 
 #[cfg(test)]
@@ -201,7 +216,7 @@ mod tests {
 
     use super::*;
 
-    const USUAL: &str = r#"
+    const TYPICAL: &str = r#"
 length = 12
 rule "charset" {
   charset = "abcdefghijklmnopqrstuvwxyz"
@@ -218,7 +233,10 @@ rule "charset" {
         let json = r#"{"length": 12, "rule": [
             {"charset": {"charset": "abcdefghijklmnopqrstuvwxyz", "min-chars": 1}},
             {"charset": {"charset": "0123456789", "min-chars": 2}}]}"#;
-        assert_eq!(Policy::parse(USUAL).unwrap(), Policy::parse(json).unwrap());
+        assert_eq!(
+            Policy::parse(TYPICAL).unwrap(),
+            Policy::parse(json).unwrap()
+        );
         // A fully random candidate almost never satisfies this policy.
         let narrow = r#"length = 40
             rule "charset" { charset = "ab" min-chars = 30 }
@@ -226,10 +244,10 @@ rule "charset" {
         let mut random = TestRandom::new(1);
         for policy in [
             Policy::default(),
-            Policy::parse(USUAL).unwrap(),
+            Policy::parse(TYPICAL).unwrap(),
             Policy::parse(narrow).unwrap(),
         ] {
-            let mut drawn = BTreeSet::new();
+            let mut passwords = BTreeSet::new();
             for _ in 0..200 {
                 let password = policy.generate(&mut random).expose().clone();
                 let characters: Vec<_> = password.chars().collect();
@@ -238,14 +256,14 @@ rule "charset" {
                 assert!(characters.iter().all(|one| all.contains(one)), "{password}");
                 let is_met = |rule: &Rule| rule.is_met(&characters);
                 assert!(policy.rules.iter().all(is_met), "{password}");
-                drawn.insert(password);
+                passwords.insert(password);
             }
-            assert_eq!(drawn.len(), 200);
+            assert_eq!(passwords.len(), 200);
         }
     }
 
     #[test]
-    fn what_no_password_can_follow_is_refused() {
+    fn invalid_and_unsatisfiable_policies_are_rejected() {
         let rule = r#"rule "charset" { charset = "abc" min-chars = 5 }"#;
         let charset = "rule \"charset\" { charset = \"abc\" }\n";
         let most = format!("length = 20 {}", charset.repeat(PASSWORD_RULES_MAX));
@@ -273,8 +291,8 @@ rule "charset" {
             ),
             ("length = ", "policy: "),
         ] {
-            let refused = Policy::parse(text).unwrap_err().to_string();
-            assert!(refused.contains(problem), "{text}: {refused}");
+            let error = Policy::parse(text).unwrap_err().to_string();
+            assert!(error.contains(problem), "{text}: {error}");
         }
     }
 }

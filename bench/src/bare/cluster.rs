@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tenure_tests::{
     Process,
     ports::free_address,
-    server_cluster::{Outcome, SOON, until},
+    server_cluster::{Outcome, WAIT_TIMEOUT, wait_until},
 };
 use tonic::transport::{Channel, Endpoint};
 
@@ -15,10 +15,10 @@ use super::proto::{
     Pair, PutRequest, bare_service_client::BareServiceClient,
 };
 use crate::{
-    closed_loop::{Sample, Turn, Window, Worker, measure},
+    closed_loop::{Sample, StepResult, Window, Worker, measure},
     limits::POOL_TOKENS,
-    metrics::Written,
-    operation::Through,
+    metrics::WriteStats,
+    operation::TargetNode,
     tenure::connect,
 };
 
@@ -29,17 +29,17 @@ const VALUE_BYTES: usize = 200;
 
 /// A request to the bare stack.
 #[derive(Clone, Copy, Debug)]
-pub enum Call {
+pub enum BareRequest {
     /// A gRPC round trip without storage.
     Echo,
     /// A read of one key.
     Get,
     /// A transaction with this number of keys and bytes.
-    Put(Written),
+    Put(WriteStats),
 }
 
 /// A running cluster.
-pub struct Bare {
+pub struct BareCluster {
     nodes: Vec<BareNode>,
     /// Number of requests so far. It gives each put unique keys, so the state grows as Tenure's
     /// does.
@@ -68,7 +68,7 @@ impl BareNode {
     }
 }
 
-impl Bare {
+impl BareCluster {
     /// Starts a cluster of `nodes` voters, and writes the keys for reads.
     ///
     /// # Errors
@@ -94,21 +94,24 @@ impl Bare {
                 _process: process.map_err(|error| error.to_string())?,
             });
         }
-        cluster.found().await?;
+        cluster.form_cluster().await?;
         cluster.fill().await?;
         Ok(cluster)
     }
 
-    async fn found(&self) -> Outcome<()> {
+    async fn form_cluster(&self) -> Outcome<()> {
         let [first, others @ ..] = &self.nodes[..] else {
             return Err("a cluster needs at least one node".to_owned());
         };
-        let mut client = until("a bare node responds", SOON, async || first.client().await).await?;
-        let begun = client.bootstrap(BootstrapRequest {}).await;
-        begun.map_err(|status| status.to_string())?;
+        let mut client = wait_until("a bare node responds", WAIT_TIMEOUT, async || {
+            first.client().await
+        })
+        .await?;
+        let bootstrapped = client.bootstrap(BootstrapRequest {}).await;
+        bootstrapped.map_err(|status| status.to_string())?;
         for (number, node) in others.iter().enumerate() {
             let peer_address = first.peer.to_string();
-            until("a bare node joins", SOON, async || {
+            wait_until("a bare node joins", WAIT_TIMEOUT, async || {
                 let minted = client.mint_join_token(MintJoinTokenRequest {}).await;
                 let token = minted.map_err(|status| status.to_string())?;
                 let request = JoinRequest {
@@ -119,16 +122,16 @@ impl Bare {
                 joined.map_err(|status| status.to_string())
             })
             .await?;
-            let wanted = u32::try_from(number + 2).unwrap_or(u32::MAX);
-            until("a bare node becomes a voter", SOON, async || {
+            let expected = u32::try_from(number + 2).unwrap_or(u32::MAX);
+            wait_until("a bare node becomes a voter", WAIT_TIMEOUT, async || {
                 let status = node.client().await?.get_status(GetStatusRequest {}).await;
                 match status
                     .map_err(|status| status.to_string())?
                     .into_inner()
                     .voters
                 {
-                    now if now == wanted => Ok(()),
-                    now => Err(format!("{now} of {wanted} voters")),
+                    voters if voters == expected => Ok(()),
+                    voters => Err(format!("{voters} of {expected} voters")),
                 }
             })
             .await?;
@@ -137,7 +140,7 @@ impl Bare {
     }
 
     async fn fill(&self) -> Outcome<()> {
-        let active = self.node(Through::Active).await?;
+        let active = self.node(TargetNode::Active).await?;
         let mut client = self.nodes[active].client().await?;
         for number in 0..POOL_TOKENS {
             let pairs = vec![Pair {
@@ -151,15 +154,15 @@ impl Bare {
     }
 
     /// Returns the index of the active node or of a standby.
-    async fn node(&self, through: Through) -> Outcome<usize> {
-        until("a bare node is active", SOON, async || {
+    async fn node(&self, through: TargetNode) -> Outcome<usize> {
+        wait_until("a bare node is active", WAIT_TIMEOUT, async || {
             for (index, node) in self.nodes.iter().enumerate() {
                 let status = node.client().await?.get_status(GetStatusRequest {}).await;
                 let active = status
                     .map_err(|status| status.to_string())?
                     .into_inner()
                     .active;
-                if active == (through == Through::Active) {
+                if active == (through == TargetNode::Active) {
                     return Ok(index);
                 }
             }
@@ -174,14 +177,14 @@ impl Bare {
     /// Fails if no request completed.
     pub async fn measure(
         &self,
-        call: Call,
-        through: Through,
+        call: BareRequest,
+        through: TargetNode,
         clients: usize,
         window: Window,
     ) -> Outcome<Sample> {
         let node = &self.nodes[self.node(through).await?];
         let channels = connect(&node.endpoint()?, clients).await?;
-        let workers = (0..clients).map(|number| Client {
+        let workers = (0..clients).map(|number| BareWorker {
             bare: BareServiceClient::new(channels[number % channels.len()].clone()),
             call,
             calls: Rc::clone(&self.calls),
@@ -205,26 +208,26 @@ fn key(number: u64, part: u64) -> Bytes {
     bytes.into()
 }
 
-struct Client {
+struct BareWorker {
     bare: BareServiceClient<Channel>,
-    call: Call,
+    call: BareRequest,
     calls: Rc<Cell<u64>>,
 }
 
-impl Worker for Client {
-    async fn turn(&mut self) -> Result<Turn, String> {
+impl Worker for BareWorker {
+    async fn step(&mut self) -> Result<StepResult, String> {
         let number = self.calls.get();
         self.calls.set(number + 1);
         let served = match self.call {
-            Call::Echo => {
+            BareRequest::Echo => {
                 let payload = Bytes::from_static(&[7; VALUE_BYTES]);
                 self.bare.echo(EchoRequest { payload }).await.map(drop)
             }
-            Call::Get => {
+            BareRequest::Get => {
                 let key = key(number % POOL_TOKENS as u64, 0);
                 self.bare.get(GetRequest { key }).await.map(drop)
             }
-            Call::Put(written) => {
+            BareRequest::Put(written) => {
                 let keys = written.keys.round().max(1.0) as u64;
                 let value = (written.bytes / keys as f64) as usize;
                 let value = vec![7; value.saturating_sub(KEY_BYTES)];
@@ -238,7 +241,7 @@ impl Worker for Client {
             }
         };
         served
-            .map(|()| Turn::Served)
+            .map(|()| StepResult::Served)
             .map_err(|status| status.to_string())
     }
 }

@@ -10,5 +10,5 @@ pub mod proto {
     tonic::include_proto!("tenure.bench.bare");
 }
 
-pub use cluster::{Bare, Call};
+pub use cluster::{BareCluster, BareRequest};
 pub use node::{NodeArguments, run};

@@ -32,9 +32,9 @@ use super::proto::{
     bare_service_server::{BareService, BareServiceServer},
 };
 
-const CALL_BOUND: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const TOKEN_TTL: Duration = Duration::from_secs(300);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Command-line options of a bare node.
 #[derive(Debug, clap::Args)]
@@ -109,7 +109,7 @@ async fn lead(node: Node) {
         if leads && !node.is_active() {
             let _ = node.activate().await;
         }
-        let _ = tokio::time::timeout(LOOK_EVERY, leadership.changed()).await;
+        let _ = tokio::time::timeout(POLL_INTERVAL, leadership.changed()).await;
     }
 }
 
@@ -124,16 +124,16 @@ fn failed(error: impl std::fmt::Display) -> Status {
 }
 
 fn deadline() -> Instant {
-    Instant::now() + CALL_BOUND
+    Instant::now() + REQUEST_TIMEOUT
 }
 
 impl Service {
     fn active_node(&self) -> Result<BareServiceClient<Channel>, Status> {
         let leader = self.node.leadership().borrow().leader;
         let leader = leader.ok_or_else(|| failed("no leader"))?;
-        let mut known = self.active.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((of, channel)) = known.as_ref()
-            && *of == leader
+        let mut cached = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((node_id, channel)) = cached.as_ref()
+            && *node_id == leader
         {
             return Ok(BareServiceClient::new(channel.clone()));
         }
@@ -149,7 +149,7 @@ impl Service {
             .api_address;
         let endpoint = Endpoint::from_shared(address).map_err(failed)?;
         let channel = endpoint.tcp_nodelay(true).connect_lazy();
-        *known = Some((leader, channel.clone()));
+        *cached = Some((leader, channel.clone()));
         Ok(BareServiceClient::new(channel))
     }
 }

@@ -15,16 +15,16 @@ use serde_json::{Value, json};
 use tenure_tests::{
     Process,
     ports::free_address,
-    server_cluster::{Outcome, until},
+    server_cluster::{Outcome, wait_until},
 };
 
-use crate::http_client::Http;
+use crate::http_client::HttpClient;
 
 /// Timeout for each startup step. A node becomes a voter 10 to 15 seconds after it joins.
-const PATIENCE: Duration = Duration::from_secs(90);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Minimum time before resubmitting the share to a joining node. Two submissions in quick
 /// succession make it run two leadership loops (seen with 2.7.2).
-const SHARE_AGAIN_AFTER: Duration = Duration::from_secs(15);
+const UNSEAL_RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) struct Cluster {
     nodes: Vec<BaoNode>,
@@ -39,26 +39,26 @@ struct BaoNode {
 impl BaoNode {
     /// Returns the status of `sys/health`: 200 active, 429 standby, 501 uninitialized, 503 sealed.
     async fn health(&self) -> Outcome<u16> {
-        let mut http = Http::connect(self.api).await?;
-        let asked = http.call(Method::GET, "/v1/sys/health", "", Bytes::new());
-        Ok(asked.await?.0)
+        let mut http = HttpClient::connect(self.api).await?;
+        let response = http.call(Method::GET, "/v1/sys/health", "", Bytes::new());
+        Ok(response.await?.0)
     }
 
     async fn unseal(&self, share: &str) -> Outcome<()> {
-        let mut http = Http::connect(self.api).await?;
+        let mut http = HttpClient::connect(self.api).await?;
         let body = json!({ "key": share });
-        let given = http.json(Method::PUT, "/v1/sys/unseal", "", &body).await;
-        given.map(drop)
+        let response = http.json(Method::PUT, "/v1/sys/unseal", "", &body).await;
+        response.map(drop)
     }
 
-    async fn wait(&self, wanted: &[u16]) -> Outcome<()> {
-        let waited = until(
+    async fn wait(&self, expected: &[u16]) -> Outcome<()> {
+        let waited = wait_until(
             "OpenBao reports the expected health status",
-            PATIENCE,
+            STARTUP_TIMEOUT,
             async || match self.health().await? {
-                status if wanted.contains(&status) => Ok(()),
+                status if expected.contains(&status) => Ok(()),
                 status => Err(format!(
-                    "health status {status}, expected one of {wanted:?}"
+                    "health status {status}, expected one of {expected:?}"
                 )),
             },
         );
@@ -89,11 +89,11 @@ impl Cluster {
             return Err("a cluster needs at least one node".to_owned());
         };
         first.wait(&[501]).await?;
-        let mut http = Http::connect(first.api).await?;
+        let mut http = HttpClient::connect(first.api).await?;
         let body = json!({ "secret_shares": 1, "secret_threshold": 1 });
-        let made = http.json(Method::PUT, "/v1/sys/init", "", &body).await?;
+        let init = http.json(Method::PUT, "/v1/sys/init", "", &body).await?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let (share, root) = (text(&made["keys"][0]), text(&made["root_token"]));
+        let (share, root) = (text(&init["keys"][0]), text(&init["root_token"]));
         first.unseal(&share).await?;
         first.wait(&[200]).await?;
         for node in others {
@@ -105,31 +105,35 @@ impl Cluster {
     }
 
     async fn wait_voters(&self) -> Outcome<()> {
-        let wanted = self.nodes.len();
-        until("all OpenBao nodes are voters", PATIENCE, async || {
-            let mut http = Http::connect(self.active().await?).await?;
-            let path = "/v1/sys/storage/raft/configuration";
-            let answer = http.json(Method::GET, path, &self.root, &Value::Null).await;
-            let answer = answer?;
-            let servers = answer["data"]["config"]["servers"].as_array();
-            let voters = servers.map_or(0, |all| {
-                all.iter().filter(|one| one["voter"] == true).count()
-            });
-            match voters == wanted {
-                true => Ok(()),
-                false => Err(format!("{voters} of {wanted} voters")),
-            }
-        })
+        let expected = self.nodes.len();
+        wait_until(
+            "all OpenBao nodes are voters",
+            STARTUP_TIMEOUT,
+            async || {
+                let mut http = HttpClient::connect(self.active().await?).await?;
+                let path = "/v1/sys/storage/raft/configuration";
+                let response = http.json(Method::GET, path, &self.root, &Value::Null).await;
+                let response = response?;
+                let servers = response["data"]["config"]["servers"].as_array();
+                let voters = servers.map_or(0, |all| {
+                    all.iter().filter(|one| one["voter"] == true).count()
+                });
+                match voters == expected {
+                    true => Ok(()),
+                    false => Err(format!("{voters} of {expected} voters")),
+                }
+            },
+        )
         .await
     }
 
-    async fn find(&self, wanted: &[u16]) -> Outcome<SocketAddr> {
-        until(
+    async fn find(&self, expected: &[u16]) -> Outcome<SocketAddr> {
+        wait_until(
             "an OpenBao node has the requested role",
-            PATIENCE,
+            STARTUP_TIMEOUT,
             async || {
                 for node in &self.nodes {
-                    if wanted.contains(&node.health().await?) {
+                    if expected.contains(&node.health().await?) {
                         return Ok(node.api);
                     }
                 }
@@ -155,12 +159,12 @@ impl Cluster {
 /// Waits for a node to join, and unseals it once it has been admitted.
 async fn join(node: &BaoNode, share: &str) -> Outcome<()> {
     node.wait(&[501, 503]).await?;
-    let mut given: Option<Instant> = None;
-    until("an OpenBao node joins", PATIENCE, async || {
-        if given.is_none_or(|at| at.elapsed() > SHARE_AGAIN_AFTER) {
+    let mut submitted_at: Option<Instant> = None;
+    wait_until("an OpenBao node joins", STARTUP_TIMEOUT, async || {
+        if submitted_at.is_none_or(|at| at.elapsed() > UNSEAL_RETRY_INTERVAL) {
             // Unsealing fails until the node has contacted the cluster.
             if node.unseal(share).await.is_ok() {
-                given = Some(Instant::now());
+                submitted_at = Some(Instant::now());
             }
         }
         match node.health().await? {

@@ -11,11 +11,13 @@ use tenure_tests::server_cluster::Outcome;
 
 use self::cluster::Cluster;
 use crate::{
-    client::{Calls, Pool, make_pool, make_stock, makers, measure_operation},
+    client::{
+        Pool, SystemClient, create_pool, create_revocable_tokens, creator_count, measure_operation,
+    },
     closed_loop::{Sample, Window},
-    http_client::Http,
-    operation::{Operation, Through},
-    system::{MAKER, MAKER_TEXT, System},
+    http_client::HttpClient,
+    operation::{Operation, TargetNode},
+    system::{CREATOR_POLICY, CREATOR_POLICY_TEXT, System},
 };
 
 const CREATE: &str = "/v1/auth/token/create";
@@ -37,7 +39,7 @@ impl OpenBao {
     pub async fn start(program: &Path, dir: &Path, nodes: usize) -> Outcome<Self> {
         let cluster = Cluster::start(program, dir, nodes).await?;
         let active = cluster.active().await?;
-        let pool = make_pool(Client::connect(active, &cluster.root).await?).await?;
+        let pool = create_pool(Client::connect(active, &cluster.root).await?).await?;
         Ok(Self { cluster, pool })
     }
 
@@ -48,23 +50,24 @@ impl OpenBao {
     pub async fn measure(
         &self,
         operation: Operation,
-        through: Through,
+        through: TargetNode,
         clients: usize,
         window: Window,
     ) -> Outcome<Sample> {
         let active = self.cluster.active().await?;
         let address = match through {
-            Through::Active => active,
-            Through::Standby => self.cluster.standby().await?,
+            TargetNode::Active => active,
+            TargetNode::Standby => self.cluster.standby().await?,
         };
-        let stock = match operation {
+        let revocable = match operation {
             Operation::Revoke => {
-                make_stock(self.clients(active, makers(clients)).await?, window).await?
+                create_revocable_tokens(self.clients(active, creator_count(clients)).await?, window)
+                    .await?
             }
             _ => Vec::new(),
         };
         let clients = self.clients(address, clients).await?;
-        measure_operation(clients, operation, &self.pool, stock, window).await
+        measure_operation(clients, operation, &self.pool, revocable, window).await
     }
 
     async fn clients(&self, address: SocketAddr, clients: usize) -> Outcome<Vec<Client>> {
@@ -79,7 +82,7 @@ impl OpenBao {
 impl System for OpenBao {
     type Client = Client;
     const NAME: &'static str = "OpenBao";
-    const LOOK_EVERY: Duration = Duration::from_millis(500);
+    const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
     fn nodes(&self) -> usize {
         self.cluster.addresses().len()
@@ -102,10 +105,10 @@ impl System for OpenBao {
         Rc::clone(&self.pool)
     }
 
-    async fn write_maker(&mut self) -> Outcome<()> {
-        let mut http = Http::connect(self.cluster.active().await?).await?;
-        let path = format!("/v1/sys/policies/acl/{MAKER}");
-        let body = json!({ "policy": MAKER_TEXT });
+    async fn write_creator_policy(&mut self) -> Outcome<()> {
+        let mut http = HttpClient::connect(self.cluster.active().await?).await?;
+        let path = format!("/v1/sys/policies/acl/{CREATOR_POLICY}");
+        let body = json!({ "policy": CREATOR_POLICY_TEXT });
         let written = http.json(Method::PUT, &path, &self.cluster.root, &body);
         written.await.map(drop)
     }
@@ -116,8 +119,8 @@ impl System for OpenBao {
     }
 
     /// Returns the negated number of remaining accessors, because OpenBao has no suitable counter.
-    async fn cleared(&mut self) -> Outcome<i64> {
-        let mut http = Http::connect(self.cluster.active().await?).await?;
+    async fn expired_count(&mut self) -> Outcome<i64> {
+        let mut http = HttpClient::connect(self.cluster.active().await?).await?;
         let path = "/v1/auth/token/accessors?list=true";
         let listed = http.json(Method::GET, path, &self.cluster.root, &Value::Null);
         let listed = listed.await?;
@@ -128,14 +131,14 @@ impl System for OpenBao {
 
 /// A client of one OpenBao node.
 pub struct Client {
-    http: Http,
+    http: HttpClient,
     root: String,
 }
 
 impl Client {
     async fn connect(address: SocketAddr, root: &str) -> Outcome<Self> {
         Ok(Self {
-            http: Http::connect(address).await?,
+            http: HttpClient::connect(address).await?,
             root: root.to_owned(),
         })
     }
@@ -154,34 +157,34 @@ impl Client {
     }
 }
 
-fn token_of(body: &[u8]) -> Outcome<String> {
-    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
-    let token = answer["auth"]["client_token"].as_str();
+fn parse_token(body: &[u8]) -> Outcome<String> {
+    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    let token = response["auth"]["client_token"].as_str();
     token
         .map(str::to_owned)
         .ok_or_else(|| "the response contains no token".to_owned())
 }
 
-impl Calls for Client {
+impl SystemClient for Client {
     type Token = String;
 
     async fn create(&mut self) -> Outcome<String> {
         let (root, sent) = (self.root.clone(), Bytes::from_static(BODY));
         let body = self.call(Method::POST, CREATE, &root, sent).await?;
-        token_of(&body)
+        parse_token(&body)
     }
 
     async fn create_child(&mut self, parent: Option<&String>, ttl: Duration) -> Outcome<String> {
         let caller = parent.unwrap_or(&self.root).clone();
         let ttl = format!("{}s", ttl.as_secs());
-        let body = json!({ "ttl": ttl, "policies": ["default", MAKER] }).to_string();
-        let answer = self
+        let body = json!({ "ttl": ttl, "policies": ["default", CREATOR_POLICY] }).to_string();
+        let response = self
             .call(Method::POST, CREATE, &caller, body.into())
             .await?;
-        token_of(&answer)
+        parse_token(&response)
     }
 
-    async fn refuses(&mut self, token: &String) -> Outcome<bool> {
+    async fn rejects(&mut self, token: &String) -> Outcome<bool> {
         let path = "/v1/auth/token/lookup-self";
         match self
             .http
@@ -196,21 +199,21 @@ impl Calls for Client {
 
     async fn lookup_self(&mut self, token: &String) -> Outcome<()> {
         let path = "/v1/auth/token/lookup-self";
-        let answer = self.call(Method::GET, path, token, Bytes::new()).await;
-        answer.map(drop)
+        let response = self.call(Method::GET, path, token, Bytes::new()).await;
+        response.map(drop)
     }
 
     async fn renew_self(&mut self, token: &String) -> Outcome<()> {
         let path = "/v1/auth/token/renew-self";
-        let answer = self.call(Method::POST, path, token, Bytes::new()).await;
-        answer.map(drop)
+        let response = self.call(Method::POST, path, token, Bytes::new()).await;
+        response.map(drop)
     }
 
     async fn revoke(&mut self, token: &String) -> Outcome<()> {
         let (root, path) = (self.root.clone(), "/v1/auth/token/revoke");
         let body = json!({ "token": token }).to_string().into();
-        let answer = self.call(Method::POST, path, &root, body).await;
-        answer.map(drop)
+        let response = self.call(Method::POST, path, &root, body).await;
+        response.map(drop)
     }
 
     async fn grant(&mut self) -> Outcome<()> {

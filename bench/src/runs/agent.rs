@@ -14,11 +14,11 @@ use serde_json::json;
 use tenure_tests::server_cluster::Outcome;
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{folder, milliseconds};
+use super::{milliseconds, temp_dir};
 use crate::{
-    agent::{Agent, LEASED, Maker, PLAIN, Upstream, wish},
-    closed_loop::{Sample, Turn, Window, Worker, measure},
-    http_client::Http,
+    agent::{Agent, AgentKind, LEASED_PATH, UNCACHED_PATH, Upstream, lease_request_body},
+    closed_loop::{Sample, StepResult, Window, Worker, measure},
+    http_client::HttpClient,
     limits::FILL_CLIENTS,
 };
 
@@ -46,43 +46,43 @@ pub struct Arguments {
 }
 
 /// Number of identical concurrent requests in the deduplication test.
-const EQUAL: usize = 1_000;
+const IDENTICAL_REQUESTS: usize = 1_000;
 /// Delay between the last request and a memory measurement.
 const SETTLE: Duration = Duration::from_secs(3);
 
 /// The results for one agent.
 #[derive(Default)]
-struct Seen {
+struct AgentResults {
     /// Cache hits with one client.
-    one: Vec<Sample>,
+    single_client_hits: Vec<Sample>,
     /// Cache hits with many clients.
     hits: Vec<Sample>,
     /// Proxied requests with many clients.
-    plain: Vec<Sample>,
+    proxied: Vec<Sample>,
     /// Upstream requests caused by the identical concurrent requests.
-    equal: u64,
+    identical_upstream: u64,
     /// How long a revoked lease was still served.
     stale: Option<Duration>,
     /// Memory in MiB with an empty cache, and then at each cache size.
     mib: Vec<u64>,
     /// Upstream requests needed to fill the cache to its final size.
-    filling: u64,
+    fill_upstream: u64,
 }
 
-struct Asking {
-    http: Http,
+struct RequestWorker {
+    http: HttpClient,
     method: Method,
     path: &'static str,
     body: Bytes,
 }
 
-impl Worker for Asking {
-    async fn turn(&mut self) -> Result<Turn, String> {
+impl Worker for RequestWorker {
+    async fn step(&mut self) -> Result<StepResult, String> {
         let call = self
             .http
             .call(self.method.clone(), self.path, "", self.body.clone());
         match call.await? {
-            (200, _) => Ok(Turn::Served),
+            (200, _) => Ok(StepResult::Served),
             (status, _) => Err(format!("{}: status {status}", self.path)),
         }
     }
@@ -93,29 +93,32 @@ impl Worker for Asking {
 /// # Errors
 /// Fails if a request fails, or a cached request reaches the cluster.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
-    let folder = folder(dir)?;
-    let upstream = Upstream::start(folder.path(), &arguments.openbao).await?;
-    let (mut ours, mut bao) = (Seen::default(), Seen::default());
+    let temp = temp_dir(dir)?;
+    let upstream = Upstream::start(temp.path(), &arguments.openbao).await?;
+    let (mut ours, mut bao) = (AgentResults::default(), AgentResults::default());
     let agents = (
-        upstream.agent(Maker::Tenure).await?,
-        upstream.agent(Maker::OpenBao).await?,
+        upstream.agent(AgentKind::Tenure).await?,
+        upstream.agent(AgentKind::OpenBao).await?,
     );
     for round in 0..arguments.rounds.max(1) {
         let mut turns = [(&agents.0, &mut ours), (&agents.1, &mut bao)];
         if round % 2 == 1 {
             turns.reverse();
         }
-        for (agent, seen) in turns {
-            rates(&upstream, agent, seen, &arguments).await?;
+        for (agent, results) in turns {
+            rates(&upstream, agent, results, &arguments).await?;
         }
     }
-    for (agent, seen) in [(&agents.0, &mut ours), (&agents.1, &mut bao)] {
-        seen.equal = equal(&upstream, agent).await?;
-        seen.stale = stale(&upstream, agent, arguments.patience).await?;
+    for (agent, results) in [(&agents.0, &mut ours), (&agents.1, &mut bao)] {
+        results.identical_upstream = count_identical_upstream(&upstream, agent).await?;
+        results.stale = stale(&upstream, agent, arguments.patience).await?;
     }
     drop(agents);
-    for (maker, seen) in [(Maker::Tenure, &mut ours), (Maker::OpenBao, &mut bao)] {
-        memory(&upstream, maker, seen, &arguments.kept).await?;
+    for (kind, results) in [
+        (AgentKind::Tenure, &mut ours),
+        (AgentKind::OpenBao, &mut bao),
+    ] {
+        memory(&upstream, kind, results, &arguments.kept).await?;
     }
     print(&arguments, &ours, &bao);
     Ok(())
@@ -124,27 +127,29 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 async fn rates(
     upstream: &Upstream,
     agent: &Agent,
-    seen: &mut Seen,
+    results: &mut AgentResults,
     arguments: &Arguments,
 ) -> Outcome<()> {
-    agent.lease(&mut agent.connect().await?, LEASED).await?;
-    let before = upstream.calls(true).await?;
+    agent
+        .lease(&mut agent.connect().await?, LEASED_PATH)
+        .await?;
+    let before = upstream.request_count(true).await?;
     let window = Window {
         warm: Duration::from_millis(500),
         measured: Duration::from_secs(arguments.seconds.max(1)),
     };
     for (clients, is_hit, samples) in [
-        (1, true, &mut seen.one),
-        (arguments.clients, true, &mut seen.hits),
-        (arguments.clients, false, &mut seen.plain),
+        (1, true, &mut results.single_client_hits),
+        (arguments.clients, true, &mut results.hits),
+        (arguments.clients, false, &mut results.proxied),
     ] {
         let (method, path, body) = match is_hit {
-            true => (Method::POST, LEASED, wish()),
-            false => (Method::GET, PLAIN, Bytes::new()),
+            true => (Method::POST, LEASED_PATH, lease_request_body()),
+            false => (Method::GET, UNCACHED_PATH, Bytes::new()),
         };
         let mut workers = Vec::new();
         for _ in 0..clients.max(1) {
-            workers.push(Asking {
+            workers.push(RequestWorker {
                 http: agent.connect().await?,
                 method: method.clone(),
                 path,
@@ -157,7 +162,7 @@ async fn rates(
         }
         samples.push(sample);
     }
-    match upstream.calls(true).await? - before {
+    match upstream.request_count(true).await? - before {
         0 => Ok(()),
         calls => Err(format!(
             "{calls} requests that should have been cache hits reached the cluster"
@@ -167,14 +172,17 @@ async fn rates(
 
 /// Sends identical concurrent requests for an uncached lease, and returns how many reach the
 /// cluster.
-async fn equal(upstream: &Upstream, agent: &Agent) -> Outcome<u64> {
-    let before = upstream.calls(true).await?;
-    ask_all(agent, EQUAL, |_| format!("{LEASED}/equal")).await?;
-    Ok(upstream.calls(true).await? - before)
+async fn count_identical_upstream(upstream: &Upstream, agent: &Agent) -> Outcome<u64> {
+    let before = upstream.request_count(true).await?;
+    request_leases(agent, IDENTICAL_REQUESTS, |_| {
+        format!("{LEASED_PATH}/equal")
+    })
+    .await?;
+    Ok(upstream.request_count(true).await? - before)
 }
 
 /// Requests `count` leases through the agent.
-async fn ask_all(
+async fn request_leases(
     agent: &Agent,
     count: usize,
     path: impl Fn(usize) -> String + 'static,
@@ -185,7 +193,9 @@ async fn ask_all(
         clients.spawn_local(async move {
             for number in (first..count).step_by(FILL_CLIENTS) {
                 let path = path(number);
-                let (status, _) = http.call(Method::POST, &path, "", wish()).await?;
+                let (status, _) = http
+                    .call(Method::POST, &path, "", lease_request_body())
+                    .await?;
                 if status != 200 {
                     return Err(format!("{path}: status {status}"));
                 }
@@ -193,8 +203,8 @@ async fn ask_all(
             Ok(())
         });
     }
-    while let Some(ended) = clients.join_next().await {
-        ended.map_err(|error| format!("a client task failed: {error}"))??;
+    while let Some(result) = clients.join_next().await {
+        result.map_err(|error| format!("a client task failed: {error}"))??;
     }
     Ok(())
 }
@@ -203,14 +213,14 @@ async fn ask_all(
 /// timeout.
 async fn stale(upstream: &Upstream, agent: &Agent, patience: u64) -> Outcome<Option<Duration>> {
     let mut http = agent.connect().await?;
-    let lease = agent.lease(&mut http, LEASED).await?;
+    let lease = agent.lease(&mut http, LEASED_PATH).await?;
     let body = json!({ "lease_id": lease });
     upstream
-        .ask(Method::POST, "sys/leases/revoke", &body)
+        .root_request(Method::POST, "sys/leases/revoke", &body)
         .await?;
     let revoked = Instant::now();
     while revoked.elapsed() < Duration::from_secs(patience) {
-        if agent.lease(&mut http, LEASED).await? != lease {
+        if agent.lease(&mut http, LEASED_PATH).await? != lease {
             return Ok(Some(revoked.elapsed()));
         }
         sleep(Duration::from_millis(1)).await;
@@ -219,44 +229,49 @@ async fn stale(upstream: &Upstream, agent: &Agent, patience: u64) -> Outcome<Opt
 }
 
 /// Measures the memory of a new agent as its cache grows.
-async fn memory(upstream: &Upstream, maker: Maker, seen: &mut Seen, kept: &[usize]) -> Outcome<()> {
-    let agent = upstream.agent(maker).await?;
+async fn memory(
+    upstream: &Upstream,
+    kind: AgentKind,
+    results: &mut AgentResults,
+    kept: &[usize],
+) -> Outcome<()> {
+    let agent = upstream.agent(kind).await?;
     sleep(SETTLE).await;
-    seen.mib.push(agent.resident_mib()?);
-    let before = upstream.calls(false).await?;
-    let mut held = 0;
+    results.mib.push(agent.resident_mib()?);
+    let before = upstream.request_count(false).await?;
+    let mut cached = 0;
     for count in kept {
-        ask_all(&agent, count.saturating_sub(held), move |number| {
-            format!("{LEASED}/{}", held + number)
+        request_leases(&agent, count.saturating_sub(cached), move |number| {
+            format!("{LEASED_PATH}/{}", cached + number)
         })
         .await?;
-        held = held.max(*count);
+        cached = cached.max(*count);
         sleep(SETTLE).await;
-        seen.mib.push(agent.resident_mib()?);
+        results.mib.push(agent.resident_mib()?);
     }
-    seen.filling = upstream.calls(false).await? - before;
+    results.fill_upstream = upstream.request_count(false).await? - before;
     Ok(())
 }
 
-fn print(arguments: &Arguments, ours: &Seen, bao: &Seen) {
+fn print(arguments: &Arguments, ours: &AgentResults, bao: &AgentResults) {
     let Arguments { clients, kept, .. } = arguments;
     println!("| | `tenure agent` | `bao agent` | ratio |\n|---|---|---|---|");
-    let row = |what: &str, ours: f64, bao: f64, digits: usize, ratio: f64| {
-        println!("| {what} | {ours:.digits$} | {bao:.digits$} | {ratio:.1}× |");
+    let row = |label: &str, ours: f64, bao: f64, digits: usize, ratio: f64| {
+        println!("| {label} | {ours:.digits$} | {bao:.digits$} | {ratio:.1}× |");
     };
-    let fewer = |what: &str, ours: f64, bao: f64, digits: usize| {
-        row(what, ours, bao, digits, bao / ours);
+    let lower_is_better = |label: &str, ours: f64, bao: f64, digits: usize| {
+        row(label, ours, bao, digits, bao / ours);
     };
     if let (Some(ours), Some(bao)) = (
-        Sample::median(ours.one.clone()),
-        Sample::median(bao.one.clone()),
+        Sample::median(ours.single_client_hits.clone()),
+        Sample::median(bao.single_client_hits.clone()),
     ) {
-        fewer("cache hit, one client: p50, ms", ours.p50_ms, bao.p50_ms, 3);
-        fewer("… p99, ms", ours.p99_ms, bao.p99_ms, 3);
+        lower_is_better("cache hit, one client: p50, ms", ours.p50_ms, bao.p50_ms, 3);
+        lower_is_better("… p99, ms", ours.p99_ms, bao.p99_ms, 3);
     }
-    for (what, ours, bao) in [
+    for (label, ours, bao) in [
         ("cache hits", &ours.hits, &bao.hits),
-        ("proxied `kv` reads", &ours.plain, &bao.plain),
+        ("proxied `kv` reads", &ours.proxied, &bao.proxied),
     ] {
         let (Some(ours), Some(bao)) = (Sample::median(ours.clone()), Sample::median(bao.clone()))
         else {
@@ -266,20 +281,30 @@ fn print(arguments: &Arguments, ours: &Seen, bao: &Seen) {
             true => " (lower bound: the load generator was saturated)",
             false => "",
         };
-        let what = format!("{what} per second, {clients} clients{bound}");
-        row(&what, ours.rate, bao.rate, 0, ours.rate / bao.rate);
-        fewer("… p99, ms", ours.p99_ms, bao.p99_ms, 2);
+        let label = format!("{label} per second, {clients} clients{bound}");
+        row(&label, ours.rate, bao.rate, 0, ours.rate / bao.rate);
+        lower_is_better("… p99, ms", ours.p99_ms, bao.p99_ms, 2);
     }
-    let calls = format!("upstream requests for {EQUAL} identical concurrent requests");
-    fewer(&calls, ours.equal as f64, bao.equal as f64, 0);
+    let calls = format!("upstream requests for {IDENTICAL_REQUESTS} identical concurrent requests");
+    lower_is_better(
+        &calls,
+        ours.identical_upstream as f64,
+        bao.identical_upstream as f64,
+        0,
+    );
     if let Some(most) = kept.last() {
         let calls = format!("upstream requests for {most} leases");
-        fewer(&calls, ours.filling as f64, bao.filling as f64, 0);
+        lower_is_better(
+            &calls,
+            ours.fill_upstream as f64,
+            bao.fill_upstream as f64,
+            0,
+        );
     }
-    let held = std::iter::once(&0).chain(kept);
-    for (held, (ours, bao)) in held.zip(ours.mib.iter().zip(&bao.mib)) {
-        let what = format!("memory with {held} leases, MiB");
-        fewer(&what, *ours as f64, *bao as f64, 0);
+    let cached = std::iter::once(&0).chain(kept);
+    for (cached, (ours, bao)) in cached.zip(ours.mib.iter().zip(&bao.mib)) {
+        let label = format!("memory with {cached} leases, MiB");
+        lower_is_better(&label, *ours as f64, *bao as f64, 0);
     }
     let stale = |stale: Option<Duration>| match stale {
         Some(time) => milliseconds(time),

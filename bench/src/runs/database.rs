@@ -10,19 +10,19 @@ use std::{
 use tenure_raft::rocks::STATE_CACHE_BYTES;
 use tenure_tests::{
     postgres::Postgres,
-    server_cluster::{Outcome, ServerOptions, until},
+    server_cluster::{Outcome, ServerOptions, wait_until},
 };
 use tokio::time::{sleep, sleep_until};
 
-use super::{folder, milliseconds};
+use super::{milliseconds, temp_dir};
 use crate::{
-    foreground::Foreground,
+    creator::{Created, Creator, fill, sample},
+    foreground::LookupLoad,
     limits::DATABASE_CLIENTS,
-    maker::{Made, Maker, fill, sample},
     memory,
-    operation::Through,
+    operation::TargetNode,
     system::System,
-    tenure::{Leases, Tenure, Token, Users},
+    tenure::{DatabaseUserCreator, LeaseCreator, Tenure, Token},
 };
 
 /// Options of the database benchmark.
@@ -56,16 +56,16 @@ pub struct Arguments {
 }
 
 /// How often to poll the database for remaining users.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to measure baseline lookup latency. It is longer than in other benchmarks, because the
 /// event takes about 30 seconds.
-const CALM: Duration = Duration::from_secs(10);
+const BASELINE_DURATION: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// Timeout for each phase.
-const BOUND: Duration = Duration::from_secs(3_600);
+const TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The username and password of the database connections.
 const ADMIN: (&str, &str) = ("admin", "admin-pw");
-const ADMIN_IS_MADE: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
+const CREATE_ADMIN_SQL: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
     CREATE ROLE app; GRANT app TO admin WITH ADMIN OPTION";
 /// Drops all users with the statements that Tenure uses.
 const DROP_ALL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
@@ -78,7 +78,7 @@ const DROP_ALL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
 /// Allowance for noise. Memory should not grow at all while the database is down.
 const WAITING_GROWTH_MIB_MAX: u64 = 8;
 /// Number of users in the database that is down during the revocation test.
-const OTHERS: usize = 100;
+const OTHER_USERS: usize = 100;
 /// Number of leases to check on each node.
 const SAMPLED: usize = 20;
 
@@ -87,17 +87,17 @@ const SAMPLED: usize = 20;
 /// # Errors
 /// Fails if dropping the users takes too long or uses too much memory.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
-    let folder = folder(dir)?;
-    let mut database = Postgres::start_quiet(folder.path())?;
-    database.sql(ADMIN_IS_MADE)?;
+    let temp = temp_dir(dir)?;
+    let mut database = Postgres::start_quiet(temp.path())?;
+    database.sql(CREATE_ADMIN_SQL)?;
     let options = Tenure::options(arguments.nodes, false)?;
-    let mut tenure = start(&folder.path().join("tenure"), options.clone(), &database).await?;
+    let mut tenure = start(&temp.path().join("tenure"), options.clone(), &database).await?;
     if arguments.count > 0 {
         without_tenure(&tenure, &database, &arguments).await?;
-        at_once(&mut tenure, &database, &arguments).await?;
+        mass_expiry(&mut tenure, &database, &arguments).await?;
     }
     if arguments.revoked > 0 {
-        revoked(&mut tenure, (&database, folder.path()), &arguments).await?;
+        prefix_revocation(&mut tenure, (&database, temp.path()), &arguments).await?;
     }
     drop(tenure);
     if arguments.away > 0 {
@@ -107,8 +107,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             clocks: true,
             ..options
         };
-        let mut tenure = start(&folder.path().join("away"), options, &database).await?;
-        away(&mut tenure, &mut database, &arguments).await?;
+        let mut tenure = start(&temp.path().join("away"), options, &database).await?;
+        outage(&mut tenure, &mut database, &arguments).await?;
     }
     Ok(())
 }
@@ -116,7 +116,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 /// Starts a cluster whose `app` role creates users in this database.
 async fn start(dir: &Path, options: ServerOptions, database: &Postgres) -> Outcome<Tenure> {
     let mut tenure = Tenure::start_with(dir, options).await?;
-    tenure.write_maker().await?;
+    tenure.write_creator_policy().await?;
     let active = tenure.active().await?;
     for mut client in tenure.clients(active, 1).await? {
         client
@@ -157,22 +157,26 @@ async fn connect(tenure: &mut Tenure, database: &Postgres, name: &str) -> Outcom
 
 /// Creates users whose leases all expire with one batch token. Returns the earliest possible expiry
 /// time, the leases and the token.
-async fn make(
+async fn create_users(
     tenure: &mut Tenure,
     (role, count): (&'static str, usize),
     ttl: Duration,
-) -> Outcome<(Instant, Vec<Made<String>>, Token)> {
+) -> Outcome<(Instant, Vec<Created<String>>, Token)> {
     let active = tenure.active().await?;
-    let maker = tenure.clients(active, 1).await?.pop().ok_or("no client")?;
-    let owner = maker.batch(ttl).await?;
+    let client = tenure.clients(active, 1).await?.pop().ok_or("no client")?;
+    let owner = client.batch(ttl).await?;
     let clients = tenure.clients(active, DATABASE_CLIENTS).await?;
-    let makers = Users::of(clients, &owner.thing, role);
+    let creators = DatabaseUserCreator::for_clients(clients, &owner.item, role);
     let began = Instant::now();
-    let made = fill(makers, count, move || ttl).await?;
+    let created = fill(creators, count, move || ttl).await?;
     let rate = count as f64 / began.elapsed().as_secs_f64();
     println!("created {count} users, {rate:.0} per second");
     // TTLs are whole seconds, so a lease can expire up to one second before its token.
-    Ok((owner.due_from - Duration::from_secs(1), made, owner.thing))
+    Ok((
+        owner.earliest_expiry - Duration::from_secs(1),
+        created,
+        owner.item,
+    ))
 }
 
 /// Runs the same database work without Tenure, as a baseline for its effect on lookups on this
@@ -183,15 +187,15 @@ async fn without_tenure(
     arguments: &Arguments,
 ) -> Outcome<()> {
     let count = arguments.count;
-    ask(database, format!("DO $$ BEGIN FOR n IN 1..{count} LOOP
+    run_sql(database, format!("DO $$ BEGIN FOR n IN 1..{count} LOOP
         EXECUTE format('CREATE ROLE %I LOGIN', 'v-' || n); EXECUTE format('GRANT app TO %I', 'v-' || n);
         END LOOP; END $$")).await?;
-    let foreground = Foreground::start(tenure, arguments.lookups).await?;
-    sleep(CALM).await;
-    let (calm, began) = (foreground.take()?, Instant::now());
-    ask(database, DROP_ALL.to_owned()).await?;
+    let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
+    sleep(BASELINE_DURATION).await;
+    let (baseline, began) = (foreground.take()?, Instant::now());
+    run_sql(database, DROP_ALL.to_owned()).await?;
     println!(
-        "baseline: psql dropped {count} users in {}; lookup p50 / p99 in ms: {calm} before, \
+        "baseline: psql dropped {count} users in {}; lookup p50 / p99 in ms: {baseline} before, \
          {} during",
         milliseconds(began.elapsed()),
         foreground.take()?
@@ -199,32 +203,38 @@ async fn without_tenure(
     Ok(())
 }
 
-async fn at_once(tenure: &mut Tenure, database: &Postgres, arguments: &Arguments) -> Outcome<()> {
+async fn mass_expiry(
+    tenure: &mut Tenure,
+    database: &Postgres,
+    arguments: &Arguments,
+) -> Outcome<()> {
     let count = arguments.count;
     let fill = Duration::from_secs(count as u64 / u64::from(arguments.made.max(1)));
-    let (due, ..) = make(tenure, ("app", count), fill + 2 * CALM).await?;
-    let foreground = Foreground::start(tenure, arguments.lookups).await?;
-    let calm_from = due.checked_sub(CALM).filter(|from| *from > Instant::now());
+    let (due, ..) = create_users(tenure, ("app", count), fill + 2 * BASELINE_DURATION).await?;
+    let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
+    let baseline_from = due
+        .checked_sub(BASELINE_DURATION)
+        .filter(|from| *from > Instant::now());
     sleep_until(
-        calm_from
+        baseline_from
             .ok_or("creating the users took too long; use a lower --made")?
             .into(),
     )
     .await;
     foreground.take()?;
     sleep_until(due.into()).await;
-    let calm = foreground.take()?;
-    no_user_is_left(database).await?;
+    let baseline = foreground.take()?;
+    wait_until_empty(database).await?;
     let (took, during) = (due.elapsed(), foreground.take()?);
     println!(
         "mass expiry: {count} users, the last dropped after {}; lookup p50 / p99 in ms: \
-         {calm} before, {during} during",
+         {baseline} before, {during} during",
         milliseconds(took)
     );
-    in_time(took, arguments)
+    check_time_limit(took, arguments)
 }
 
-fn in_time(took: Duration, arguments: &Arguments) -> Outcome<()> {
+fn check_time_limit(took: Duration, arguments: &Arguments) -> Outcome<()> {
     match took <= Duration::from_secs(arguments.limit_seconds) {
         true => Ok(()),
         false => Err(format!(
@@ -235,69 +245,77 @@ fn in_time(took: Duration, arguments: &Arguments) -> Outcome<()> {
 }
 
 /// Revokes all users of a mount with one request, while one of its two databases is down.
-async fn revoked(
+async fn prefix_revocation(
     tenure: &mut Tenure,
-    (database, folder): (&Postgres, &Path),
+    (database, dir): (&Postgres, &Path),
     arguments: &Arguments,
 ) -> Outcome<()> {
-    let mut other = Postgres::start_quiet(folder)?;
-    other.sql(ADMIN_IS_MADE)?;
+    let mut other = Postgres::start_quiet(dir)?;
+    other.sql(CREATE_ADMIN_SQL)?;
     connect(tenure, &other, "other").await?;
-    make(tenure, ("other", OTHERS), DAY).await?;
-    let (_, users, owner) = make(tenure, ("app", arguments.revoked), DAY).await?;
+    create_users(tenure, ("other", OTHER_USERS), DAY).await?;
+    let (_, users, owner) = create_users(tenure, ("app", arguments.revoked), DAY).await?;
     other.stop()?;
-    let foreground = Foreground::start(tenure, arguments.lookups).await?;
-    sleep(CALM).await;
+    let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
+    sleep(BASELINE_DURATION).await;
     let active = tenure.active().await?;
     let clients = tenure.clients(active, 1).await?;
-    let mut revoker = Leases::of(clients, None, "db").pop().ok_or("no client")?;
-    let (calm, began) = (foreground.take()?, Instant::now());
+    let mut revoker = LeaseCreator::for_clients(clients, None, "db")
+        .pop()
+        .ok_or("no client")?;
+    let (baseline, began) = (foreground.take()?, Instant::now());
     revoker.revoke_all().await?;
-    let answered = began.elapsed();
+    let responded = began.elapsed();
     for node in 0..tenure.nodes() {
-        for mut users_of in Users::of(tenure.clients(node, 1).await?, &owner, "app") {
+        for mut checker in
+            DatabaseUserCreator::for_clients(tenure.clients(node, 1).await?, &owner, "app")
+        {
             for user in sample(&users, SAMPLED) {
-                if !users_of.refuses(&user.thing).await? {
+                if !checker.rejects(&user.item).await? {
                     return Err(format!("node {node} renewed a revoked lease"));
                 }
             }
         }
     }
-    no_user_is_left(database).await?;
+    wait_until_empty(database).await?;
     let (took, during) = (began.elapsed(), foreground.take()?);
     println!(
         "prefix revocation: {} users, rejected on all nodes once the request returned after \
-         {}; the last dropped after {}, while another database with {OTHERS} users was down; \
-         lookup p50 / p99 in ms: {calm} before, {during} during",
+         {}; the last dropped after {}, while another database with {OTHER_USERS} users was down; \
+         lookup p50 / p99 in ms: {baseline} before, {during} during",
         arguments.revoked,
-        milliseconds(answered),
+        milliseconds(responded),
         milliseconds(took)
     );
     other.resume()?;
     let back = Instant::now();
-    no_user_is_left(&other).await?;
+    wait_until_empty(&other).await?;
     println!(
         "the other database's users were dropped {} after it came back",
         milliseconds(back.elapsed())
     );
-    in_time(took, arguments)
+    check_time_limit(took, arguments)
 }
 
-async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Arguments) -> Outcome<()> {
+async fn outage(
+    tenure: &mut Tenure,
+    database: &mut Postgres,
+    arguments: &Arguments,
+) -> Outcome<()> {
     let count = arguments.away;
-    make(tenure, ("app", count), DAY / 2).await?;
+    create_users(tenure, ("app", count), DAY / 2).await?;
     database.stop()?;
     let before = memory_mib(tenure).await?;
     let shift = i64::try_from(DAY.as_millis()).unwrap_or(i64::MAX);
-    tenure.cluster.sleep_until(shift).await?;
+    tenure.cluster.simulate_outage(shift).await?;
     let restarted = memory_mib(tenure).await?;
-    let (mut most, began) = (0, Instant::now());
-    let wanted = i64::try_from(count).unwrap_or(i64::MAX);
-    until("all leases have expired", BOUND, async || {
-        most = most.max(memory_mib(tenure).await?);
-        match tenure.cleared().await? {
-            cleared if cleared >= wanted => Ok(()),
-            cleared => Err(format!("{cleared} of {wanted}")),
+    let (mut peak, began) = (0, Instant::now());
+    let expected = i64::try_from(count).unwrap_or(i64::MAX);
+    wait_until("all leases have expired", TIMEOUT, async || {
+        peak = peak.max(memory_mib(tenure).await?);
+        match tenure.expired_count().await? {
+            cleared if cleared >= expected => Ok(()),
+            cleared => Err(format!("{cleared} of {expected}")),
         }
     })
     .await?;
@@ -305,19 +323,19 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     // Tenure keeps retrying during this time.
     for _ in 0..30 {
         sleep(Duration::from_secs(1)).await;
-        most = most.max(memory_mib(tenure).await?);
+        peak = peak.max(memory_mib(tenure).await?);
     }
     let waited = memory_mib(tenure).await?;
     database.resume()?;
     let (back, mut draining) = (Instant::now(), 0);
-    until("all users are dropped", BOUND, async || {
+    wait_until("all users are dropped", TIMEOUT, async || {
         draining = draining.max(memory_mib(tenure).await?);
         is_empty(database).await
     })
     .await?;
     println!(
         "day-long outage: {count} leases expired within {}; the active node used {before} \
-         MiB before they expired, {restarted} MiB after its restart, at most {most} MiB \
+         MiB before they expired, {restarted} MiB after its restart, at most {peak} MiB \
          during the outage ({queued} once all had expired, {waited} 30 s later), and at most \
          {draining} MiB afterwards; all users were dropped {} after the database came back",
         milliseconds(ended),
@@ -326,7 +344,7 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     if waited > queued + WAITING_GROWTH_MIB_MAX {
         return Err("memory grew while the revocations were queued".to_owned());
     }
-    match most.max(draining) <= before + arguments.limit_mib {
+    match peak.max(draining) <= before + arguments.limit_mib {
         true => Ok(()),
         false => Err(format!(
             "memory grew by more than {} MiB",
@@ -335,17 +353,17 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     }
 }
 
-async fn no_user_is_left(database: &Postgres) -> Outcome<()> {
-    until("all users are dropped", BOUND, async || {
+async fn wait_until_empty(database: &Postgres) -> Outcome<()> {
+    wait_until("all users are dropped", TIMEOUT, async || {
         is_empty(database).await
     })
     .await
 }
 
 async fn is_empty(database: &Postgres) -> Outcome<()> {
-    sleep(LOOK_EVERY).await;
+    sleep(POLL_INTERVAL).await;
     let left = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
-    match ask(database, left.to_owned()).await? {
+    match run_sql(database, left.to_owned()).await? {
         left if left == "0" => Ok(()),
         left => Err(format!("{left} users remain")),
     }
@@ -353,20 +371,20 @@ async fn is_empty(database: &Postgres) -> Outcome<()> {
 
 /// Runs a statement as the connections' user, in a separate process. It does not block this thread,
 /// which also sends the lookups.
-async fn ask(database: &Postgres, statement: String) -> Outcome<String> {
+async fn run_sql(database: &Postgres, statement: String) -> Outcome<String> {
     let mut client = database.as_user(ADMIN.0, ADMIN.1, &statement);
-    let said = tokio::task::spawn_blocking(move || client.output()).await;
-    let said = said.map_err(|error| error.to_string())?;
-    let said = said.map_err(|error| error.to_string())?;
-    match said.status.success() {
-        true => Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned()),
-        false => Err(String::from_utf8_lossy(&said.stderr).into_owned()),
+    let output = tokio::task::spawn_blocking(move || client.output()).await;
+    let output = output.map_err(|error| error.to_string())?;
+    let output = output.map_err(|error| error.to_string())?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
     }
 }
 
 /// Returns the active node's anonymous memory in MiB, which excludes file-backed pages.
 async fn memory_mib(tenure: &mut Tenure) -> Outcome<u64> {
-    let active = tenure.node(Through::Active).await?;
+    let active = tenure.node(TargetNode::Active).await?;
     let pid = tenure.cluster.node_mut(active)?.process()?.pid();
-    memory::mib(pid, memory::OWN)
+    memory::mib(pid, memory::ANONYMOUS)
 }

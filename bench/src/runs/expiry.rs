@@ -10,17 +10,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tenure_tests::server_cluster::{Outcome, until};
+use tenure_tests::server_cluster::{Outcome, wait_until};
 use tokio::time::{sleep, sleep_until};
 
-use super::{folder, milliseconds};
+use super::{milliseconds, temp_dir};
 use crate::{
-    foreground::{Foreground, Latency},
-    limits::{CALM, FILL_CLIENTS, HOUR},
-    maker::{Made, Maker, Tokens, fill, sample},
+    creator::{Created, Creator, TokenCreator, fill, sample},
+    foreground::{Latency, LookupLoad},
+    limits::{BASELINE_DURATION, FILL_CLIENTS, HOUR},
     openbao::OpenBao,
     system::System,
-    tenure::{Leases, Tenure},
+    tenure::{LeaseCreator, Tenure},
 };
 
 /// Options of the expiry benchmark.
@@ -53,9 +53,9 @@ pub struct Arguments {
 const SAMPLED: usize = 200;
 /// How far cluster time may lag this process's clock, which delays expiry by as much. Cluster time
 /// follows the median of the nodes' reported clocks.
-const CLOCKS_DIFFER: Duration = Duration::from_millis(100);
+const CLOCK_TOLERANCE: Duration = Duration::from_millis(100);
 /// Gap between the end of the baseline measurement and the first expiry.
-const BEFORE: Duration = Duration::from_millis(500);
+const BASELINE_GAP: Duration = Duration::from_millis(500);
 
 /// Runs the benchmark and prints one row for each scenario and count.
 ///
@@ -69,47 +69,47 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
          lookups, during cleanup |\n|---|---|---|---|---|---|---|---|---|",
         arguments.lookups
     );
-    let folder = folder(dir)?;
-    let mut tenure = Tenure::start(&folder.path().join("tenure"), 3, false).await?;
-    tenure.write_maker().await?;
+    let temp = temp_dir(dir)?;
+    let mut tenure = Tenure::start(&temp.path().join("tenure"), 3, false).await?;
+    tenure.write_creator_policy().await?;
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
-        let (made, lookups) = (arguments.made, arguments.lookups);
-        tokens(&mut tenure, count, made, lookups)
+        let (rate, lookups) = (arguments.made, arguments.lookups);
+        tokens(&mut tenure, count, rate, lookups)
             .await?
-            .judge(bound)?;
-        trees(&mut tenure, count, made, lookups)
+            .check_limits(bound)?;
+        trees(&mut tenure, count, rate, lookups)
             .await?
-            .judge(bound)?;
-        leases(&mut tenure, count, made, lookups)
+            .check_limits(bound)?;
+        leases(&mut tenure, count, rate, lookups)
             .await?
-            .judge(bound)?;
+            .check_limits(bound)?;
     }
     drop(tenure);
     if let Some(program) = &arguments.openbao {
-        let mut openbao = OpenBao::start(program, &folder.path().join("openbao"), 3).await?;
-        openbao.write_maker().await?;
-        let (count, made) = (arguments.openbao_count, arguments.openbao_made);
-        tokens(&mut openbao, count, made, arguments.lookups).await?;
+        let mut openbao = OpenBao::start(program, &temp.path().join("openbao"), 3).await?;
+        openbao.write_creator_policy().await?;
+        let (count, rate) = (arguments.openbao_count, arguments.openbao_made);
+        tokens(&mut openbao, count, rate, arguments.lookups).await?;
     }
     Ok(())
 }
 
 /// The results of one scenario.
 struct Row {
-    what: String,
+    scenario: String,
     count: usize,
     within: Duration,
-    asked: Asked,
+    checks: ExpiryChecks,
     late: Vec<Duration>,
-    calm: Latency,
+    baseline: Latency,
     during: Latency,
 }
 
 impl Row {
     /// Returns the cleanup delay at the given quantile.
-    fn late(&self, part: f64) -> Duration {
-        let index = (self.late.len() as f64 * part) as usize;
+    fn late(&self, quantile: f64) -> Duration {
+        let index = (self.late.len() as f64 * quantile) as usize;
         let last = self.late.len().saturating_sub(1);
         self.late.get(index.min(last)).copied().unwrap_or_default()
     }
@@ -117,25 +117,25 @@ impl Row {
     fn print(&self) {
         println!(
             "| {} | {} | {} | {} ({} checks) | {} | {} | {} | {} | {} |",
-            self.what,
+            self.scenario,
             self.count,
             milliseconds(self.within),
-            milliseconds(self.asked.accepted),
-            self.asked.count,
+            milliseconds(self.checks.accepted),
+            self.checks.count,
             milliseconds(self.late(0.5)),
             milliseconds(self.late(0.99)),
             milliseconds(self.late(1.0)),
-            self.calm,
+            self.baseline,
             self.during,
         );
     }
 
-    fn judge(&self, bound: Duration) -> Outcome<()> {
-        if self.asked.count == 0 || self.asked.accepted > CLOCKS_DIFFER {
+    fn check_limits(&self, bound: Duration) -> Outcome<()> {
+        if self.checks.count == 0 || self.checks.accepted > CLOCK_TOLERANCE {
             return Err(format!(
                 "expiry check failed: records were accepted up to {} after expiry, in {} checks",
-                milliseconds(self.asked.accepted),
-                self.asked.count
+                milliseconds(self.checks.accepted),
+                self.checks.count
             ));
         }
         match self.late(1.0) <= bound {
@@ -147,9 +147,9 @@ impl Row {
 
 /// Returns an expiry time that leaves enough time to create `count` records at the given rate and
 /// measure the baseline.
-fn instant(count: usize, made: u32) -> Instant {
-    let fill = Duration::from_secs(1) * u32::try_from(count).unwrap_or(u32::MAX) / made.max(1);
-    Instant::now() + fill + CALM + BEFORE + Duration::from_secs(2)
+fn expiry_time(count: usize, rate: u32) -> Instant {
+    let fill = Duration::from_secs(1) * u32::try_from(count).unwrap_or(u32::MAX) / rate.max(1);
+    Instant::now() + fill + BASELINE_DURATION + BASELINE_GAP + Duration::from_secs(2)
 }
 
 /// Returns a TTL in whole seconds that expires just after `instant`.
@@ -158,122 +158,134 @@ fn seconds_to(instant: Instant) -> Duration {
     Duration::from_secs(left.as_secs() + 1)
 }
 
-async fn tokens<S: System>(system: &mut S, count: usize, made: u32, lookups: u32) -> Outcome<Row> {
+async fn tokens<S: System>(system: &mut S, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
     let active = system.active().await?;
-    let end = instant(count, made);
-    let makers = Tokens::of(system.connect(active, FILL_CLIENTS).await?, Vec::new());
-    let all = fill(makers, count, move || seconds_to(end)).await?;
+    let end = expiry_time(count, rate);
+    let creators =
+        TokenCreator::for_clients(system.connect(active, FILL_CLIENTS).await?, Vec::new());
+    let all = fill(creators, count, move || seconds_to(end)).await?;
     let mut checkers = Vec::new();
     for node in 0..system.nodes() {
-        checkers.extend(Tokens::of(system.connect(node, 1).await?, Vec::new()));
+        checkers.extend(TokenCreator::for_clients(
+            system.connect(node, 1).await?,
+            Vec::new(),
+        ));
     }
-    let what = format!("{}: tokens", S::NAME);
-    measure(system, what, all, checkers, lookups).await
+    let scenario = format!("{}: tokens", S::NAME);
+    measure(system, scenario, all, checkers, lookups).await
 }
 
 /// Creates `count / 2` expiring tokens with one child each, which terminates with its parent.
-async fn trees(tenure: &mut Tenure, count: usize, made: u32, lookups: u32) -> Outcome<Row> {
+async fn trees(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
     let (active, half) = (tenure.active().await?, count / 2);
-    let end = instant(count, made);
-    let makers = Tokens::of(tenure.connect(active, FILL_CLIENTS).await?, Vec::new());
-    let all = fill(makers, half, move || seconds_to(end)).await?;
-    let parents = all.iter().map(|made| made.thing.clone()).collect();
-    let makers = Tokens::of(tenure.connect(active, FILL_CLIENTS).await?, parents);
-    fill(makers, half, || HOUR).await?;
+    let end = expiry_time(count, rate);
+    let creators =
+        TokenCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, Vec::new());
+    let all = fill(creators, half, move || seconds_to(end)).await?;
+    let parents = all.iter().map(|rate| rate.item.clone()).collect();
+    let creators = TokenCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, parents);
+    fill(creators, half, || HOUR).await?;
     let mut checkers = Vec::new();
     for node in 0..tenure.nodes() {
-        checkers.extend(Tokens::of(tenure.connect(node, 1).await?, Vec::new()));
+        checkers.extend(TokenCreator::for_clients(
+            tenure.connect(node, 1).await?,
+            Vec::new(),
+        ));
     }
-    let what = "Tenure: tokens with a child each".to_owned();
-    measure(tenure, what, all, checkers, lookups).await
+    let scenario = "Tenure: tokens with a child each".to_owned();
+    measure(tenure, scenario, all, checkers, lookups).await
 }
 
-async fn leases(tenure: &mut Tenure, count: usize, made: u32, lookups: u32) -> Outcome<Row> {
+async fn leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
     let active = tenure.active().await?;
-    let ttl = seconds_to(instant(count, made));
+    let ttl = seconds_to(expiry_time(count, rate));
     let mut clients = tenure.connect(active, 1).await?;
-    let maker = clients.pop().ok_or("no client")?;
-    let owner = maker.batch(ttl).await?;
+    let client = clients.pop().ok_or("no client")?;
+    let owner = client.batch(ttl).await?;
     let path = "bench/expiry";
-    let makers = Leases::of(
+    let creators = LeaseCreator::for_clients(
         tenure.connect(active, FILL_CLIENTS).await?,
-        Some(&owner.thing),
+        Some(&owner.item),
         path,
     );
-    let mut all = fill(makers, count, move || ttl * 2).await?;
+    let mut all = fill(creators, count, move || ttl * 2).await?;
     for lease in &mut all {
-        (lease.due_from, lease.due_by) = (owner.due_from, owner.due_by);
+        (lease.earliest_expiry, lease.latest_expiry) = (owner.earliest_expiry, owner.latest_expiry);
     }
     let mut checkers = Vec::new();
     for node in 0..tenure.nodes() {
-        checkers.extend(Leases::of(tenure.connect(node, 1).await?, None, path));
+        checkers.extend(LeaseCreator::for_clients(
+            tenure.connect(node, 1).await?,
+            None,
+            path,
+        ));
     }
-    let what = "Tenure: leases".to_owned();
-    measure(tenure, what, all, checkers, lookups).await
+    let scenario = "Tenure: leases".to_owned();
+    measure(tenure, scenario, all, checkers, lookups).await
 }
 
-async fn measure<S: System, M: Maker>(
+async fn measure<S: System, M: Creator>(
     system: &mut S,
-    what: String,
-    mut all: Vec<Made<M::Thing>>,
+    scenario: String,
+    mut all: Vec<Created<M::Item>>,
     mut checkers: Vec<M>,
     lookups: u32,
 ) -> Outcome<Row> {
-    all.sort_by_key(|made| made.due_from);
+    all.sort_by_key(|record| record.earliest_expiry);
     let (Some(first), Some(last)) = (all.first(), all.last()) else {
         return Err("no records were created".to_owned());
     };
-    let (first, last) = (first.due_from, last.due_from);
+    let (first, last) = (first.earliest_expiry, last.earliest_expiry);
     let sampled = sample(&all, SAMPLED);
     for checker in &mut checkers {
-        for made in sampled.iter().take(5) {
-            if checker.refuses(&made.thing).await? {
+        for record in sampled.iter().take(5) {
+            if checker.rejects(&record.item).await? {
                 return Err("a node rejected a record that has not expired".to_owned());
             }
         }
     }
-    let foreground = Foreground::start(system, lookups).await?;
-    let calm_until = first
-        .checked_sub(BEFORE)
-        .filter(|until| *until > Instant::now() + CALM)
+    let foreground = LookupLoad::start(system, lookups).await?;
+    let baseline_until = first
+        .checked_sub(BASELINE_GAP)
+        .filter(|until| *until > Instant::now() + BASELINE_DURATION)
         .ok_or("creating the records took too long; use a lower --made")?;
-    sleep_until((calm_until - CALM).into()).await;
+    sleep_until((baseline_until - BASELINE_DURATION).into()).await;
     foreground.take()?;
-    sleep_until(calm_until.into()).await;
-    let calm = foreground.take()?;
-    let before = system.cleared().await?;
+    sleep_until(baseline_until.into()).await;
+    let baseline = foreground.take()?;
+    let before = system.expired_count().await?;
     sleep_until(first.into()).await;
     foreground.take()?;
-    let questions = tokio::task::spawn_local(ask(checkers, sampled, last));
+    let check_task = tokio::task::spawn_local(check_expired(checkers, sampled, last));
     // Observations of how many records had been deleted at what time.
-    let mut gone = Vec::new();
+    let mut deletions = Vec::new();
     let bound = Duration::from_secs(600);
-    let wanted = i64::try_from(all.len()).unwrap_or(i64::MAX);
-    until("all expired records are deleted", bound, async || {
-        let mut count = system.cleared().await? - before;
-        if count >= wanted && !system.is_clean().await? {
+    let expected = i64::try_from(all.len()).unwrap_or(i64::MAX);
+    wait_until("all expired records are deleted", bound, async || {
+        let mut count = system.expired_count().await? - before;
+        if count >= expected && !system.is_clean().await? {
             // The children of the last tokens are still being cleaned up.
-            count = wanted - 1;
+            count = expected - 1;
         }
-        gone.push((Instant::now(), count));
-        match count >= wanted {
+        deletions.push((Instant::now(), count));
+        match count >= expected {
             true => Ok(()),
             false => {
-                sleep(S::LOOK_EVERY).await;
-                Err(format!("{count} of {wanted}"))
+                sleep(S::POLL_INTERVAL).await;
+                Err(format!("{count} of {expected}"))
             }
         }
     })
     .await?;
     let during = foreground.take()?;
-    let asked = questions.await.map_err(|error| error.to_string())??;
+    let checks = check_task.await.map_err(|error| error.to_string())??;
     let row = Row {
-        what,
+        scenario,
         count: all.len(),
         within: last - first,
-        asked,
-        late: lateness(&all, &gone),
-        calm,
+        checks,
+        late: lateness(&all, &deletions),
+        baseline,
         during,
     };
     row.print();
@@ -282,52 +294,52 @@ async fn measure<S: System, M: Maker>(
 
 /// The results of checking expired records on all nodes.
 #[derive(Default)]
-struct Asked {
+struct ExpiryChecks {
     count: usize,
     /// The longest time after its expiry at which a record was accepted.
     accepted: Duration,
 }
 
 /// Checks expired records on all nodes, until one second after the last expiry.
-async fn ask<M: Maker>(
+async fn check_expired<M: Creator>(
     mut checkers: Vec<M>,
-    sampled: Vec<Made<M::Thing>>,
+    sampled: Vec<Created<M::Item>>,
     last: Instant,
-) -> Outcome<Asked> {
-    let mut asked = Asked::default();
+) -> Outcome<ExpiryChecks> {
+    let mut checks = ExpiryChecks::default();
     let end = last + Duration::from_secs(1);
-    for made in sampled.iter().cycle() {
+    for record in sampled.iter().cycle() {
         let now = Instant::now();
         if now >= end {
             break;
         }
-        if now < made.due_by {
+        if now < record.latest_expiry {
             sleep(Duration::from_millis(1)).await;
             continue;
         }
         for checker in &mut checkers {
-            let after = made.due_by.elapsed();
-            asked.count += 1;
-            if !checker.refuses(&made.thing).await? {
-                asked.accepted = asked.accepted.max(after);
+            let after = record.latest_expiry.elapsed();
+            checks.count += 1;
+            if !checker.rejects(&record.item).await? {
+                checks.accepted = checks.accepted.max(after);
             }
         }
         sleep(Duration::from_millis(2)).await;
     }
-    Ok(asked)
+    Ok(checks)
 }
 
 /// Returns each record's cleanup delay, sorted. Records are deleted in order of expiry.
-fn lateness<T>(all: &[Made<T>], gone: &[(Instant, i64)]) -> Vec<Duration> {
-    let mut looks = gone.iter();
-    let mut look = looks.next();
+fn lateness<T>(all: &[Created<T>], deletions: &[(Instant, i64)]) -> Vec<Duration> {
+    let mut observations = deletions.iter();
+    let mut observation = observations.next();
     let mut late = Vec::with_capacity(all.len());
-    for (number, made) in (1..).zip(all) {
-        while look.is_some_and(|(_, count)| *count < number) {
-            look = looks.next();
+    for (number, record) in (1..).zip(all) {
+        while observation.is_some_and(|(_, count)| *count < number) {
+            observation = observations.next();
         }
-        if let Some((at, _)) = look {
-            late.push(at.saturating_duration_since(made.due_from));
+        if let Some((at, _)) = observation {
+            late.push(at.saturating_duration_since(record.earliest_expiry));
         }
     }
     late.sort();

@@ -8,8 +8,8 @@ use std::{
 
 use tenure_tests::server_cluster::{Outcome, Traffic};
 
-use super::{fill, folder, median, milliseconds};
-use crate::{operation::Through, tenure::Tenure};
+use super::{fill, median, milliseconds, temp_dir};
+use crate::{operation::TargetNode, tenure::Tenure};
 
 /// Number of writing clients.
 const WRITERS: usize = 4;
@@ -35,12 +35,12 @@ pub struct Arguments {
 /// # Errors
 /// Fails if a pause is too long or verification of the writes fails.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
-    let folder = folder(dir)?;
-    let mut tenure = Tenure::start(folder.path(), 3, true).await?;
+    let temp = temp_dir(dir)?;
+    let mut tenure = Tenure::start(temp.path(), 3, true).await?;
     fill(&mut tenure, arguments.leases).await?;
     let mut gaps = Vec::new();
     for round in 1..=arguments.rounds {
-        let active = tenure.node(Through::Active).await?;
+        let active = tenure.node(TargetNode::Active).await?;
         let cluster = &mut tenure.cluster;
         let others: Vec<usize> = (0..cluster.nodes.len())
             .filter(|index| *index != active)
@@ -49,7 +49,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         traffic.wait_acked(WRITES).await?;
         let killed = Instant::now();
         cluster.node_mut(active)?.kill();
-        cluster.wait_active_but(&[active]).await?;
+        cluster.wait_active_except(&[active]).await?;
         traffic.wait_acked(WRITES).await?;
         let gap = traffic.longest_gap(killed);
         println!("round {round}: {}", milliseconds(gap));
@@ -57,7 +57,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         traffic.finish().await?.verify(cluster, &others).await?;
         cluster.restart(active).await?;
         cluster.unseal(active).await?;
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
     }
     let longest = gaps.iter().max().copied().unwrap_or_default();
     println!(

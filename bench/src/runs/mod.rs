@@ -18,15 +18,15 @@ use tenure_tests::server_cluster::Outcome;
 
 use crate::{
     limits::{FILL_CLIENTS, HOUR},
-    operation::Through,
+    operation::TargetNode,
     tenure::{Tenure, grant},
 };
 
 /// Creates a temporary directory for data and logs, which is deleted on drop.
-fn folder(dir: &Path) -> Outcome<TempDir> {
-    let mut made = tempfile::Builder::new();
-    let made = made.prefix("tenure-bench-").tempdir_in(dir);
-    made.map_err(|error| {
+fn temp_dir(dir: &Path) -> Outcome<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    let builder = builder.prefix("tenure-bench-").tempdir_in(dir);
+    builder.map_err(|error| {
         format!(
             "failed to create a temporary directory in {}: {error}",
             dir.display()
@@ -46,7 +46,7 @@ fn milliseconds(time: Duration) -> String {
 
 /// Grants `count` leases with a one-hour TTL.
 async fn fill(tenure: &mut Tenure, count: usize) -> Outcome<()> {
-    let node = tenure.node(Through::Active).await?;
+    let node = tenure.node(TargetNode::Active).await?;
     let client = tenure.cluster.root_at(node)?;
     let grants = stream::iter(0..count).map(|_| client.grant_lease(grant(HOUR)));
     let mut grants = grants.buffer_unordered(FILL_CLIENTS);

@@ -8,15 +8,15 @@ use std::{
 
 use tenure_tests::server_cluster::Outcome;
 
-use super::folder;
+use super::temp_dir;
 use crate::{
-    bare::{Bare, Call},
+    bare::{BareCluster, BareRequest},
     closed_loop::{Sample, Window},
-    metrics::Written,
+    metrics::WriteStats,
     openbao::OpenBao,
-    operation::{Operation, Through},
+    operation::{Operation, TargetNode},
     table::{Row, Table},
-    tenure::{Counted, Tenure},
+    tenure::{ServerCounts, Tenure},
 };
 
 /// Options of the throughput benchmark.
@@ -62,8 +62,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         arguments.seconds, arguments.warm, arguments.rounds
     );
     for nodes in &arguments.nodes {
-        let stage = Stage::start(*nodes, &arguments, dir).await?;
-        stage.measure(*nodes, &arguments).await?;
+        let clusters = Clusters::start(*nodes, &arguments, dir).await?;
+        clusters.measure(*nodes, &arguments).await?;
     }
     Ok(())
 }
@@ -80,18 +80,18 @@ enum System {
 const SYSTEMS: [System; 4] = [System::Plain, System::Bare, System::Tls, System::OpenBao];
 
 /// The running clusters of all compared systems.
-struct Stage {
+struct Clusters {
     plain: Tenure,
     tls: Option<Tenure>,
-    bare: Option<Bare>,
+    bare: Option<BareCluster>,
     openbao: Option<OpenBao>,
-    _folder: tempfile::TempDir,
+    _temp: tempfile::TempDir,
 }
 
-impl Stage {
+impl Clusters {
     async fn start(nodes: usize, arguments: &Arguments, dir: &Path) -> Outcome<Self> {
-        let folder = folder(dir)?;
-        let path = folder.path();
+        let temp = temp_dir(dir)?;
+        let path = temp.path();
         let openbao = match &arguments.openbao {
             Some(program) => Some(OpenBao::start(program, &path.join("openbao"), nodes).await?),
             None => None,
@@ -102,14 +102,14 @@ impl Stage {
         };
         let bare = match arguments.no_bare {
             true => None,
-            false => Some(Bare::start(&path.join("bare"), nodes).await?),
+            false => Some(BareCluster::start(&path.join("bare"), nodes).await?),
         };
         Ok(Self {
             plain: Tenure::start(&path.join("plain"), nodes, false).await?,
             tls,
             bare,
             openbao,
-            _folder: folder,
+            _temp: temp,
         })
     }
 
@@ -121,7 +121,8 @@ impl Stage {
         for clients in &arguments.clients {
             let echo = match &self.bare {
                 Some(bare) => {
-                    let echo = bare.measure(Call::Echo, Through::Active, *clients, window);
+                    let echo =
+                        bare.measure(BareRequest::Echo, TargetNode::Active, *clients, window);
                     Some(echo.await?)
                 }
                 None => None,
@@ -133,8 +134,8 @@ impl Stage {
                 rows: Vec::new(),
             };
             for operation in arguments.operations.iter().copied() {
-                for through in [Through::Active, Through::Standby] {
-                    if through == Through::Standby && nodes == 1 {
+                for through in [TargetNode::Active, TargetNode::Standby] {
+                    if through == TargetNode::Standby && nodes == 1 {
                         continue;
                     }
                     let row = self.row(operation, through, *clients, arguments.rounds, window);
@@ -151,51 +152,52 @@ impl Stage {
     async fn row(
         &mut self,
         operation: Operation,
-        through: Through,
+        through: TargetNode,
         clients: usize,
         rounds: usize,
         window: Window,
     ) -> Outcome<Row> {
         let mut samples: [Vec<Sample>; 4] = Default::default();
-        let (mut written, mut answered) = (Written::default(), Vec::new());
+        let (mut written, mut served_locally) = (WriteStats::default(), Vec::new());
         for round in 0..rounds.max(1) {
             // Rotate the order in each round, because each system inherits the disk state that the
             // previous one left. Tenure goes first overall, since it determines how much the bare
             // stack writes.
             for turn in 0..SYSTEMS.len() {
                 let system = SYSTEMS[(round + turn) % SYSTEMS.len()];
-                let measured = self.one(system, operation, through, clients, window, written);
+                let measured =
+                    self.measure_system(system, operation, through, clients, window, written);
                 let (sample, counted) = measured.await?;
                 samples[system as usize].extend(sample);
                 if let Some(counted) = counted {
-                    (written, answered) = (counted.written, counted.answered);
+                    (written, served_locally) = (counted.written, counted.served_locally);
                 }
             }
         }
-        let [plain, bare, tls, peer] = samples;
+        let [plain, bare, tls, openbao] = samples;
         Ok(Row {
             operation,
             through,
             written,
-            answered,
+            served_locally,
             tenure: Sample::median(plain),
             tls: Sample::median(tls),
             bare: Sample::median(bare),
-            openbao: Sample::median(peer),
+            openbao: Sample::median(openbao),
         })
     }
 
     /// Measures one system, if it is enabled. For Tenure without TLS, also returns its server-side
     /// counts.
-    async fn one(
+    async fn measure_system(
         &mut self,
         system: System,
         operation: Operation,
-        through: Through,
+        through: TargetNode,
         clients: usize,
         window: Window,
-        written: Written,
-    ) -> Outcome<(Option<Sample>, Option<Counted>)> {
+        written: WriteStats,
+    ) -> Outcome<(Option<Sample>, Option<ServerCounts>)> {
         let sample = match system {
             System::Plain => {
                 let measured = self.plain.measure(operation, through, clients, window);
@@ -203,9 +205,9 @@ impl Stage {
                 return Ok((Some(sample), Some(counted)));
             }
             System::Bare => {
-                let call = match operation.reads() {
-                    true => Call::Get,
-                    false => Call::Put(written),
+                let call = match operation.is_read() {
+                    true => BareRequest::Get,
+                    false => BareRequest::Put(written),
                 };
                 let Some(cluster) = &self.bare else {
                     return Ok((None, None));
@@ -221,7 +223,7 @@ impl Stage {
                 Some(measured.await?.0)
             }
             System::OpenBao => match &self.openbao {
-                Some(openbao) if operation.has_peer() => {
+                Some(openbao) if operation.exists_in_openbao() => {
                     let measured = openbao.measure(operation, through, clients, window);
                     Some(measured.await?)
                 }

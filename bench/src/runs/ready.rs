@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tenure_tests::server_cluster::{Outcome, SOON, Traffic, until};
+use tenure_tests::server_cluster::{Outcome, Traffic, WAIT_TIMEOUT, wait_until};
 
-use super::{fill, folder, median, milliseconds};
+use super::{fill, median, milliseconds, temp_dir};
 use crate::{
     limits::HOUR,
-    operation::Through,
+    operation::TargetNode,
     tenure::{Tenure, request},
 };
 
@@ -43,8 +43,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!("|---|---|---|---|");
     let mut by_leases = Vec::new();
     for leases in &arguments.leases {
-        let folder = folder(dir)?;
-        let mut tenure = Tenure::start(folder.path(), 1, false).await?;
+        let temp = temp_dir(dir)?;
+        let mut tenure = Tenure::start(temp.path(), 1, false).await?;
         fill(&mut tenure, *leases).await?;
         let (mut starts, mut writes) = (Vec::new(), Vec::new());
         for _ in 0..arguments.rounds {
@@ -60,19 +60,19 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             milliseconds(longest)
         );
         by_leases.push((*leases, median(&mut writes)));
-        let still = tenure.cluster.client()?.count_leases("").await;
-        let still = still.map_err(|error| format!("failed to count leases: {error}"))?;
-        if still != *leases as u64 {
+        let remaining = tenure.cluster.client()?.count_leases("").await;
+        let remaining = remaining.map_err(|error| format!("failed to count leases: {error}"))?;
+        if remaining != *leases as u64 {
             return Err(format!(
-                "{still} of {leases} leases remain after the restarts"
+                "{remaining} of {leases} leases remain after the restarts"
             ));
         }
     }
-    let folder = folder(dir)?;
-    let mut tenure = Tenure::start(folder.path(), 3, false).await?;
+    let temp = temp_dir(dir)?;
+    let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let mut gaps = Vec::new();
     for _ in 0..arguments.rounds {
-        gaps.push(hand_over(&mut tenure).await?);
+        gaps.push(step_down_gap(&mut tenure).await?);
     }
     let longest = gaps.iter().max().copied().unwrap_or_default();
     println!(
@@ -82,20 +82,20 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         arguments.rounds,
         milliseconds(longest)
     );
-    judge(&arguments, &mut by_leases)
+    check_limits(&arguments, &mut by_leases)
 }
 
 /// Allowance on top of the growth factor, for an occasional slow fsync.
-const GROWTH: Duration = Duration::from_millis(100);
+const GROWTH_ALLOWANCE: Duration = Duration::from_millis(100);
 
 /// Checks that startup is fast and does not grow with the number of leases.
-fn judge(arguments: &Arguments, by_leases: &mut [(usize, Duration)]) -> Outcome<()> {
+fn check_limits(arguments: &Arguments, by_leases: &mut [(usize, Duration)]) -> Outcome<()> {
     by_leases.sort();
     let (Some((_, fewest)), Some((leases, most))) = (by_leases.first(), by_leases.last()) else {
         return Ok(());
     };
-    let bound =
-        (*fewest * arguments.limit_growth + GROWTH).min(Duration::from_millis(arguments.limit_ms));
+    let bound = (*fewest * arguments.limit_growth + GROWTH_ALLOWANCE)
+        .min(Duration::from_millis(arguments.limit_ms));
     match *most <= bound {
         true => Ok(()),
         false => Err(format!(
@@ -113,24 +113,24 @@ const WRITES: u64 = 200;
 
 /// Makes the active node step down, and returns the longest pause in acknowledged writes after the
 /// request.
-async fn hand_over(tenure: &mut Tenure) -> Outcome<Duration> {
-    let active = tenure.node(Through::Active).await?;
+async fn step_down_gap(tenure: &mut Tenure) -> Outcome<Duration> {
+    let active = tenure.node(TargetNode::Active).await?;
     let cluster = &mut tenure.cluster;
     let all: Vec<usize> = (0..cluster.nodes.len()).collect();
     let traffic = Traffic::start(cluster, &all, WRITERS)?;
     traffic.wait_acked(WRITES).await?;
-    let asked = Instant::now();
+    let requested = Instant::now();
     let stepped = cluster.root_at(active)?.step_down().await;
     stepped.map_err(|error| format!("failed to step down: {error}"))?;
-    cluster.wait_active_but(&[active]).await?;
+    cluster.wait_active_except(&[active]).await?;
     traffic.wait_acked(WRITES).await?;
-    let gap = traffic.longest_gap(asked);
+    let gap = traffic.longest_gap(requested);
     traffic.finish().await?.verify(cluster, &all).await?;
     Ok(gap)
 }
 
 async fn restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
-    let node = tenure.node(Through::Active).await?;
+    let node = tenure.node(TargetNode::Active).await?;
     tenure.cluster.node_mut(node)?.kill();
     let started = Instant::now();
     tenure.cluster.restart(node).await?;
@@ -139,18 +139,18 @@ async fn restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
     let shares = tenure.keys.quorum().to_vec();
     let (last, first) = shares.split_last().ok_or("no key shares")?;
     for share in first {
-        let given = client.unseal(share).await;
-        given.map_err(|error| format!("failed to unseal: {error}"))?;
+        let submitted = client.unseal(share).await;
+        submitted.map_err(|error| format!("failed to unseal: {error}"))?;
     }
-    let opened = Instant::now();
-    let given = client.unseal(last).await;
-    given.map_err(|error| format!("failed to unseal: {error}"))?;
+    let unsealed = Instant::now();
+    let submitted = client.unseal(last).await;
+    submitted.map_err(|error| format!("failed to unseal: {error}"))?;
     let root = tenure.cluster.root_at(node)?;
     let root = root.with_retry_window(Duration::ZERO);
-    until("the first write succeeds", SOON, async || {
-        let made = root.create_token(request(HOUR)).await;
-        made.map(drop).map_err(|error| error.to_string())
+    wait_until("the first write succeeds", WAIT_TIMEOUT, async || {
+        let created = root.create_token(request(HOUR)).await;
+        created.map(drop).map_err(|error| error.to_string())
     })
     .await?;
-    Ok((start, opened.elapsed()))
+    Ok((start, unsealed.elapsed()))
 }

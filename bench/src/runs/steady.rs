@@ -8,11 +8,11 @@ use std::{
 
 use tenure_tests::server_cluster::Outcome;
 
-use super::folder;
+use super::temp_dir;
 use crate::{
     closed_loop::Window,
     metrics::{scrape, value},
-    operation::{Operation, Through},
+    operation::{Operation, TargetNode},
     tenure::Tenure,
 };
 
@@ -28,29 +28,29 @@ pub struct Arguments {
 }
 
 /// Duration of one phase of the load. The Raft term is checked after each.
-const PIECE: Duration = Duration::from_secs(15);
+const PHASE: Duration = Duration::from_secs(15);
 
 /// Runs the load.
 ///
 /// # Errors
 /// Fails if the Raft term changes or a request fails.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
-    let folder = folder(dir)?;
-    let mut tenure = Tenure::start(folder.path(), 3, false).await?;
+    let temp = temp_dir(dir)?;
+    let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let term = terms(&tenure).await?;
     let end = Instant::now() + Duration::from_secs(arguments.minutes * 60);
-    let (mut calls, mut pieces) = (0.0, 0_usize);
+    let (mut calls, mut phases) = (0.0, 0_usize);
     while Instant::now() < end {
-        let operation = match pieces % 3 {
+        let operation = match phases % 3 {
             0 => Operation::Create,
             1 => Operation::RenewSelf,
             _ => Operation::GrantLease,
         };
         let window = Window {
             warm: Duration::ZERO,
-            measured: PIECE,
+            measured: PHASE,
         };
-        let measured = tenure.measure(operation, Through::Active, arguments.clients, window);
+        let measured = tenure.measure(operation, TargetNode::Active, arguments.clients, window);
         let (sample, _) = measured.await?;
         if let Some(reason) = sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
@@ -62,8 +62,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             ));
         }
         println!("{operation}: {:.0} per second, terms {term:?}", sample.rate);
-        calls += sample.rate * PIECE.as_secs_f64();
-        pieces += 1;
+        calls += sample.rate * PHASE.as_secs_f64();
+        phases += 1;
     }
     println!(
         "{} minutes, {} clients, {calls:.0} writes: no elections and no failed requests",

@@ -6,11 +6,11 @@ use std::{path::Path, time::Duration};
 
 use tenure_tests::server_cluster::Outcome;
 
-use super::folder;
+use super::temp_dir;
 use crate::{
-    closed_loop::{Turn, Window, Worker, measure},
+    closed_loop::{StepResult, Window, Worker, measure},
     metrics,
-    operation::Through,
+    operation::TargetNode,
     tenure::{Client, Tenure},
 };
 
@@ -33,12 +33,12 @@ pub struct Arguments {
     seconds: u64,
 }
 
-struct Encrypting(Client);
+struct EncryptWorker(Client);
 
-impl Worker for Encrypting {
-    async fn turn(&mut self) -> Result<Turn, String> {
+impl Worker for EncryptWorker {
+    async fn step(&mut self) -> Result<StepResult, String> {
         self.0.write(ENCRYPT, PLAINTEXT).await?;
-        Ok(Turn::Served)
+        Ok(StepResult::Served)
     }
 }
 
@@ -52,9 +52,9 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
          |\n|---|---|---|---|---|"
     );
     for nodes in arguments.nodes {
-        let folder = folder(dir)?;
-        let mut tenure = Tenure::start(folder.path(), nodes, false).await?;
-        let active = tenure.node(Through::Active).await?;
+        let temp = temp_dir(dir)?;
+        let mut tenure = Tenure::start(temp.path(), nodes, false).await?;
+        let active = tenure.node(TargetNode::Active).await?;
         for mut client in tenure.clients(active, 1).await? {
             let mount = r#"{"type":"transit"}"#;
             client.write("sys/mounts/transit", mount).await?;
@@ -63,7 +63,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let mut workers = Vec::new();
         for node in 0..nodes {
             let clients = tenure.clients(node, arguments.clients).await?;
-            workers.extend(clients.into_iter().map(Encrypting));
+            workers.extend(clients.into_iter().map(EncryptWorker));
         }
         let window = Window {
             warm: Duration::from_secs(1),
@@ -75,13 +75,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         if let Some(reason) = sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
         }
-        let answered = metrics::answered(&before, &after, WRITE);
-        let passed_on = metrics::passed_on(&before, &after, WRITE);
+        let served = metrics::served_locally(&before, &after, WRITE);
+        let forwarded = metrics::forwarded(&before, &after, WRITE);
         println!(
-            "| {nodes} | {clients} | {:.0} ({:.2} / {:.1}) | {answered:?} | {passed_on} |",
+            "| {nodes} | {clients} | {:.0} ({:.2} / {:.1}) | {served:?} | {forwarded} |",
             sample.rate, sample.p50_ms, sample.p99_ms
         );
-        if passed_on > 0 || answered.contains(&0) {
+        if forwarded > 0 || served.contains(&0) {
             return Err("a node forwarded requests or served none itself".to_owned());
         }
     }

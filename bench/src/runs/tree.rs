@@ -7,18 +7,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tenure_tests::server_cluster::{Outcome, until};
+use tenure_tests::server_cluster::{Outcome, wait_until};
 use tokio::time::sleep;
 
-use super::{folder, median};
+use super::{median, temp_dir};
 use crate::{
-    client::Calls,
-    foreground::{Foreground, Latency},
-    limits::{CALM, FILL_CLIENTS, HOUR},
-    maker::{Made, Maker, Tokens, fill, sample},
+    client::SystemClient,
+    creator::{Created, Creator, TokenCreator, fill, sample},
+    foreground::{Latency, LookupLoad},
+    limits::{BASELINE_DURATION, FILL_CLIENTS, HOUR},
     openbao::OpenBao,
     system::System,
-    tenure::{Leases, Tenure},
+    tenure::{LeaseCreator, Tenure},
 };
 
 /// Options of the revocation benchmark.
@@ -63,20 +63,20 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
          |\n|---|---|---|---|---|---|---|---|---|",
         arguments.lookups
     );
-    let folder = folder(dir)?;
-    let mut tenure = Tenure::start(&folder.path().join("tenure"), 3, false).await?;
-    tenure.write_maker().await?;
+    let temp = temp_dir(dir)?;
+    let mut tenure = Tenure::start(&temp.path().join("tenure"), 3, false).await?;
+    tenure.write_creator_policy().await?;
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
         let row = tree(&mut tenure, count, arguments.lookups).await?;
-        row.judge(bound)?;
+        row.check_limits(bound)?;
         let row = prefix(&mut tenure, count, arguments.lookups).await?;
-        row.judge(bound)?;
+        row.check_limits(bound)?;
     }
     drop(tenure);
     if let Some(program) = &arguments.openbao {
-        let mut openbao = OpenBao::start(program, &folder.path().join("openbao"), 3).await?;
-        openbao.write_maker().await?;
+        let mut openbao = OpenBao::start(program, &temp.path().join("openbao"), 3).await?;
+        openbao.write_creator_policy().await?;
         let count = arguments.openbao_count;
         tree(&mut openbao, count, arguments.lookups).await?;
     }
@@ -85,14 +85,14 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 
 /// The results of one scenario.
 struct Row {
-    what: String,
+    scenario: String,
     count: usize,
     revoked: Duration,
     leaf: Duration,
-    asked: Duration,
+    first_check: Duration,
     accepted: usize,
-    gone: Duration,
-    calm: Latency,
+    cleanup: Duration,
+    baseline: Latency,
     during: Latency,
 }
 
@@ -101,24 +101,24 @@ impl Row {
         let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1_000.0);
         println!(
             "| {} | {} | {} | {} | {} | {} of {} | {:.2} s | {} | {} |",
-            self.what,
+            self.scenario,
             self.count,
             ms(self.revoked),
             ms(self.leaf),
-            ms(self.asked),
+            ms(self.first_check),
             self.accepted,
             3 * SAMPLED.min(self.count),
-            self.gone.as_secs_f64(),
-            self.calm,
+            self.cleanup.as_secs_f64(),
+            self.baseline,
             self.during,
         );
     }
 
-    fn judge(&self, bound: Duration) -> Outcome<()> {
+    fn check_limits(&self, bound: Duration) -> Outcome<()> {
         if self.accepted > 0 {
             return Err(format!("{} revoked records were accepted", self.accepted));
         }
-        match self.gone <= bound {
+        match self.cleanup <= bound {
             true => Ok(()),
             false => Err(format!("cleanup took longer than {bound:?}")),
         }
@@ -129,48 +129,62 @@ impl Row {
 async fn tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<Row> {
     let active = system.active().await?;
     let hour = || HOUR;
-    let parent = fill(makers(system, active, 1, Vec::new()).await?, 1, hour).await?;
+    let parent = fill(
+        token_creators(system, active, 1, Vec::new()).await?,
+        1,
+        hour,
+    )
+    .await?;
     let parent = parent
         .first()
         .ok_or("failed to create the parent token")?
-        .thing
+        .item
         .clone();
     let branches = count.isqrt().max(1).min(count);
-    let from = vec![parent.clone()];
+    let parents = vec![parent.clone()];
     let mut all = fill(
-        makers(system, active, FILL_CLIENTS, from).await?,
+        token_creators(system, active, FILL_CLIENTS, parents).await?,
         branches,
         hour,
     )
     .await?;
-    let from = all.iter().map(|made| made.thing.clone()).collect();
-    let leaves = makers(system, active, FILL_CLIENTS, from).await?;
+    let parents = all.iter().map(|created| created.item.clone()).collect();
+    let leaves = token_creators(system, active, FILL_CLIENTS, parents).await?;
     all.extend(fill(leaves, count - branches, hour).await?);
-    let mut revoker = one(system.connect(active, 1).await?)?;
+    let mut revoker = single_client(system.connect(active, 1).await?)?;
     // Warm up the connection before timing the revocation.
     revoker.create().await?;
     let mut checkers = Vec::new();
     for node in 0..system.nodes() {
-        checkers.extend(makers(system, node, 1, Vec::new()).await?);
+        checkers.extend(token_creators(system, node, 1, Vec::new()).await?);
     }
-    let what = format!("{}: token tree", S::NAME);
+    let scenario = format!("{}: token tree", S::NAME);
     let revoke = async move { revoker.revoke(&parent).await };
-    measure(system, what, &all, checkers, revoke, lookups).await
+    measure(system, scenario, &all, checkers, revoke, lookups).await
 }
 
 /// Revokes `count` of root's leases under one prefix.
 async fn prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outcome<Row> {
     let active = tenure.active().await?;
-    let makers = Leases::of(tenure.connect(active, FILL_CLIENTS).await?, None, PREFIX);
-    let all = fill(makers, count, || HOUR).await?;
+    let creators =
+        LeaseCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, None, PREFIX);
+    let all = fill(creators, count, || HOUR).await?;
     let mut checkers = Vec::new();
     for node in 0..tenure.nodes() {
-        checkers.extend(Leases::of(tenure.connect(node, 1).await?, None, PREFIX));
+        checkers.extend(LeaseCreator::for_clients(
+            tenure.connect(node, 1).await?,
+            None,
+            PREFIX,
+        ));
     }
-    let mut revoker = one(Leases::of(tenure.connect(active, 1).await?, None, PREFIX))?;
+    let mut revoker = single_client(LeaseCreator::for_clients(
+        tenure.connect(active, 1).await?,
+        None,
+        PREFIX,
+    ))?;
     let revoke = async move { revoker.revoke_all().await };
-    let what = "Tenure: lease prefix".to_owned();
-    let row = measure(tenure, what, &all, checkers, revoke, lookups).await?;
+    let scenario = "Tenure: lease prefix".to_owned();
+    let row = measure(tenure, scenario, &all, checkers, revoke, lookups).await?;
     let left = tenure.cluster.client()?.count_leases(PREFIX).await;
     match left.map_err(|error| error.to_string())? {
         0 => Ok(row),
@@ -178,36 +192,36 @@ async fn prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outcome<Row>
     }
 }
 
-async fn measure<S: System, M: Maker>(
+async fn measure<S: System, M: Creator>(
     system: &mut S,
-    what: String,
-    all: &[Made<M::Thing>],
+    scenario: String,
+    all: &[Created<M::Item>],
     mut checkers: Vec<M>,
     revoke: impl Future<Output = Outcome<()>>,
     lookups: u32,
 ) -> Outcome<Row> {
-    let things: Vec<M::Thing> = all.iter().map(|made| made.thing.clone()).collect();
-    let sampled = sample(&things, SAMPLED);
+    let items: Vec<M::Item> = all.iter().map(|created| created.item.clone()).collect();
+    let sampled = sample(&items, SAMPLED);
     let leaf = leaf(system).await?;
     for checker in &mut checkers {
-        for thing in sampled.iter().take(1) {
-            if checker.refuses(thing).await? {
+        for item in sampled.iter().take(1) {
+            if checker.rejects(item).await? {
                 return Err("a node rejected a record that has not been revoked".to_owned());
             }
         }
     }
-    let foreground = Foreground::start(system, lookups).await?;
-    sleep(CALM).await;
-    let calm = foreground.take()?;
+    let foreground = LookupLoad::start(system, lookups).await?;
+    sleep(BASELINE_DURATION).await;
+    let baseline = foreground.take()?;
 
     let began = Instant::now();
     revoke.await?;
     let revoked = began.elapsed();
-    let answered = Instant::now();
-    let questions = tokio::task::spawn_local(ask(checkers, sampled, answered));
+    let responded = Instant::now();
+    let check_task = tokio::task::spawn_local(check_revoked(checkers, sampled, responded));
     sleep(GAUGE_AGE).await;
     let bound = Duration::from_secs(600);
-    until(
+    wait_until(
         "the revoked records are deleted",
         bound,
         async || match system.is_clean().await? {
@@ -216,18 +230,18 @@ async fn measure<S: System, M: Maker>(
         },
     )
     .await?;
-    let gone = answered.elapsed();
+    let cleanup = responded.elapsed();
     let during = foreground.take()?;
-    let (accepted, asked) = questions.await.map_err(|error| error.to_string())??;
+    let (accepted, first_check) = check_task.await.map_err(|error| error.to_string())??;
     let row = Row {
-        what,
+        scenario,
         count: all.len(),
         revoked,
         leaf,
-        asked,
+        first_check,
         accepted,
-        gone,
-        calm,
+        cleanup,
+        baseline,
         during,
     };
     row.print();
@@ -236,9 +250,9 @@ async fn measure<S: System, M: Maker>(
 
 /// Checks the sampled records on all nodes concurrently. Returns how many were accepted, and the
 /// time until every node had responded to its first check.
-async fn ask<M: Maker>(
+async fn check_revoked<M: Creator>(
     checkers: Vec<M>,
-    sampled: Vec<M::Thing>,
+    sampled: Vec<M::Item>,
     since: Instant,
 ) -> Outcome<(usize, Duration)> {
     let mut tasks = tokio::task::JoinSet::new();
@@ -246,25 +260,25 @@ async fn ask<M: Maker>(
         let sampled = sampled.clone();
         tasks.spawn_local(async move {
             let (mut accepted, mut first) = (0, None);
-            for thing in &sampled {
-                accepted += usize::from(!checker.refuses(thing).await?);
+            for item in &sampled {
+                accepted += usize::from(!checker.rejects(item).await?);
                 first.get_or_insert_with(|| since.elapsed());
             }
             Ok::<_, String>((accepted, first.unwrap_or_default()))
         });
     }
-    let (mut accepted, mut asked) = (0, Duration::ZERO);
-    while let Some(one) = tasks.join_next().await {
-        let (more, first) = one.map_err(|error| format!("a checker task failed: {error}"))??;
-        (accepted, asked) = (accepted + more, asked.max(first));
+    let (mut accepted, mut first_check) = (0, Duration::ZERO);
+    while let Some(result) = tasks.join_next().await {
+        let (more, first) = result.map_err(|error| format!("a checker task failed: {error}"))??;
+        (accepted, first_check) = (accepted + more, first_check.max(first));
     }
-    Ok((accepted, asked))
+    Ok((accepted, first_check))
 }
 
 /// Returns the median time to revoke a token without children.
 async fn leaf<S: System>(system: &mut S) -> Outcome<Duration> {
     let active = system.active().await?;
-    let mut calls = one(system.connect(active, 1).await?)?;
+    let mut calls = single_client(system.connect(active, 1).await?)?;
     let mut times = Vec::new();
     for _ in 0..LEAVES {
         let token = calls.create_child(None, HOUR).await?;
@@ -275,15 +289,18 @@ async fn leaf<S: System>(system: &mut S) -> Outcome<Duration> {
     Ok(median(&mut times))
 }
 
-async fn makers<S: System>(
+async fn token_creators<S: System>(
     system: &S,
     node: usize,
     clients: usize,
-    parents: Vec<<S::Client as Calls>::Token>,
-) -> Outcome<Vec<Tokens<S::Client>>> {
-    Ok(Tokens::of(system.connect(node, clients).await?, parents))
+    parents: Vec<<S::Client as SystemClient>::Token>,
+) -> Outcome<Vec<TokenCreator<S::Client>>> {
+    Ok(TokenCreator::for_clients(
+        system.connect(node, clients).await?,
+        parents,
+    ))
 }
 
-fn one<T>(mut all: Vec<T>) -> Outcome<T> {
+fn single_client<T>(mut all: Vec<T>) -> Outcome<T> {
     all.pop().ok_or_else(|| "no client".to_owned())
 }

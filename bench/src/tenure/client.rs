@@ -19,10 +19,10 @@ use tonic::{
 };
 
 use crate::{
-    client::Calls,
-    limits::{HOUR, PAYLOAD_BYTES, TRIES_MAX},
-    maker::{Made, Maker},
-    system::MAKER,
+    client::SystemClient,
+    creator::{Created, Creator},
+    limits::{ATTEMPTS_MAX, HOUR, PAYLOAD_BYTES},
+    system::CREATOR_POLICY,
 };
 
 fn bearer(token: &str) -> Outcome<MetadataValue<Ascii>> {
@@ -51,11 +51,11 @@ pub fn grant(ttl: Duration) -> GrantLeaseRequest {
     }
 }
 
-fn duration(of: Duration) -> Option<prost_types::Duration> {
-    prost_types::Duration::try_from(of).ok()
+fn duration(value: Duration) -> Option<prost_types::Duration> {
+    prost_types::Duration::try_from(value).ok()
 }
 
-fn with<T>(message: T, token: &MetadataValue<Ascii>) -> Request<T> {
+fn with_token<T>(message: T, token: &MetadataValue<Ascii>) -> Request<T> {
     let mut request = Request::new(message);
     request
         .metadata_mut()
@@ -103,57 +103,60 @@ impl Client {
             data: data.as_bytes().to_vec(),
             ..WriteRequest::default()
         };
-        let answer = self.secrets.write(with(call, &self.root)).await;
-        answer.map(drop).map_err(failed)
+        let response = self.secrets.write(with_token(call, &self.root)).await;
+        response.map(drop).map_err(failed)
     }
 
     /// Creates a batch token that may obtain leases, as root.
     ///
     /// # Errors
     /// Fails if the request fails.
-    pub async fn batch(mut self, ttl: Duration) -> Outcome<Made<Token>> {
-        let wish = CreateTokenRequest {
-            policies: vec![MAKER.to_owned()],
+    pub async fn batch(mut self, ttl: Duration) -> Outcome<Created<Token>> {
+        let message = CreateTokenRequest {
+            policies: vec![CREATOR_POLICY.to_owned()],
             r#type: TokenType::Batch.into(),
             ..request(ttl)
         };
         let sent = Instant::now();
-        let answer = self.tokens.create_token(with(wish, &self.root)).await;
-        Ok(Made {
-            thing: token_of(answer.map_err(failed)?.into_inner())?,
-            due_from: sent + ttl,
-            due_by: Instant::now() + ttl,
+        let response = self
+            .tokens
+            .create_token(with_token(message, &self.root))
+            .await;
+        Ok(Created {
+            item: parse_token(response.map_err(failed)?.into_inner())?,
+            earliest_expiry: sent + ttl,
+            latest_expiry: Instant::now() + ttl,
         })
     }
 }
 
-fn token_of(answer: CreateTokenResponse) -> Outcome<Token> {
-    let auth = answer.auth.ok_or("the response contains no token")?;
+fn parse_token(response: CreateTokenResponse) -> Outcome<Token> {
+    let auth = response.auth.ok_or("the response contains no token")?;
     Ok(Token {
         header: bearer(&auth.client_token)?,
         text: auth.client_token,
     })
 }
 
-impl Calls for Client {
+impl SystemClient for Client {
     type Token = Token;
 
     async fn create(&mut self) -> Outcome<Token> {
-        let call = with(request(HOUR), &self.root);
-        let answer = self.tokens.create_token(call).await.map_err(failed)?;
-        token_of(answer.into_inner())
+        let call = with_token(request(HOUR), &self.root);
+        let response = self.tokens.create_token(call).await.map_err(failed)?;
+        parse_token(response.into_inner())
     }
 
     async fn create_child(&mut self, parent: Option<&Token>, ttl: Duration) -> Outcome<Token> {
-        let mut wish = request(ttl);
-        wish.policies.push(MAKER.to_owned());
+        let mut message = request(ttl);
+        message.policies.push(CREATOR_POLICY.to_owned());
         let caller = parent.map_or(&self.root, |parent| &parent.header);
-        let answer = self.tokens.create_token(with(wish, caller)).await;
-        token_of(answer.map_err(failed)?.into_inner())
+        let response = self.tokens.create_token(with_token(message, caller)).await;
+        parse_token(response.map_err(failed)?.into_inner())
     }
 
-    async fn refuses(&mut self, token: &Token) -> Outcome<bool> {
-        let call = with(LookupSelfRequest::default(), &token.header);
+    async fn rejects(&mut self, token: &Token) -> Outcome<bool> {
+        let call = with_token(LookupSelfRequest::default(), &token.header);
         match self.tokens.lookup_self(call).await {
             Ok(_) => Ok(false),
             Err(status) if status.code() == Code::Unauthenticated => Ok(true),
@@ -162,41 +165,41 @@ impl Calls for Client {
     }
 
     async fn lookup_self(&mut self, token: &Token) -> Outcome<()> {
-        let call = with(LookupSelfRequest::default(), &token.header);
-        let answer = self.tokens.lookup_self(call).await;
-        answer.map(drop).map_err(failed)
+        let call = with_token(LookupSelfRequest::default(), &token.header);
+        let response = self.tokens.lookup_self(call).await;
+        response.map(drop).map_err(failed)
     }
 
     async fn renew_self(&mut self, token: &Token) -> Outcome<()> {
-        let call = with(RenewSelfRequest::default(), &token.header);
-        let answer = self.tokens.renew_self(call).await;
-        answer.map(drop).map_err(failed)
+        let call = with_token(RenewSelfRequest::default(), &token.header);
+        let response = self.tokens.renew_self(call).await;
+        response.map(drop).map_err(failed)
     }
 
     async fn revoke(&mut self, token: &Token) -> Outcome<()> {
         let token = token.text.clone();
-        let call = with(RevokeTokenRequest { token }, &self.root);
-        let answer = self.tokens.revoke_token(call).await;
-        answer.map(drop).map_err(failed)
+        let call = with_token(RevokeTokenRequest { token }, &self.root);
+        let response = self.tokens.revoke_token(call).await;
+        response.map(drop).map_err(failed)
     }
 
     async fn grant(&mut self) -> Outcome<()> {
-        let call = with(grant(HOUR), &self.root);
-        let answer = self.leases.grant_lease(call).await;
-        answer.map(drop).map_err(failed)
+        let call = with_token(grant(HOUR), &self.root);
+        let response = self.leases.grant_lease(call).await;
+        response.map(drop).map_err(failed)
     }
 }
 
 /// A creator of leases under one path.
-pub struct Leases {
+pub struct LeaseCreator {
     client: Client,
     owner: MetadataValue<Ascii>,
     path: String,
 }
 
-impl Leases {
+impl LeaseCreator {
     /// Returns one creator for each client. The leases belong to `owner`, or else to root.
-    pub fn of(clients: Vec<Client>, owner: Option<&Token>, path: &str) -> Vec<Self> {
+    pub fn for_clients(clients: Vec<Client>, owner: Option<&Token>, path: &str) -> Vec<Self> {
         let one = |client: Client| Self {
             owner: owner.map_or(&client.root, |owner| &owner.header).clone(),
             client,
@@ -216,31 +219,31 @@ impl Leases {
             // Do not wait for external credentials to be revoked.
             no_wait: true,
         };
-        let call = with(request, &self.client.root);
-        let answer = self.client.leases.revoke_prefix(call).await;
-        answer.map(drop).map_err(failed)
+        let call = with_token(request, &self.client.root);
+        let response = self.client.leases.revoke_prefix(call).await;
+        response.map(drop).map_err(failed)
     }
 }
 
-impl Maker for Leases {
-    type Thing = String;
+impl Creator for LeaseCreator {
+    type Item = String;
 
-    async fn make(&mut self, _number: usize, ttl: Duration) -> Outcome<String> {
-        let wish = GrantLeaseRequest {
+    async fn create(&mut self, _number: usize, ttl: Duration) -> Outcome<String> {
+        let message = GrantLeaseRequest {
             path: self.path.clone(),
             ..grant(ttl)
         };
-        let answer = self
+        let response = self
             .client
             .leases
-            .grant_lease(with(wish, &self.owner))
+            .grant_lease(with_token(message, &self.owner))
             .await;
-        Ok(answer.map_err(failed)?.into_inner().lease_id)
+        Ok(response.map_err(failed)?.into_inner().lease_id)
     }
 
-    async fn refuses(&mut self, id: &String) -> Outcome<bool> {
+    async fn rejects(&mut self, id: &String) -> Outcome<bool> {
         let lease_id = id.clone();
-        let call = with(LookupLeaseRequest { lease_id }, &self.client.root);
+        let call = with_token(LookupLeaseRequest { lease_id }, &self.client.root);
         match self.client.leases.lookup_lease(call).await {
             Ok(_) => Ok(false),
             Err(status) if status.code() == Code::NotFound => Ok(true),
@@ -250,15 +253,15 @@ impl Maker for Leases {
 }
 
 /// A creator of database users, whose leases belong to one token.
-pub struct Users {
+pub struct DatabaseUserCreator {
     client: Client,
     owner: MetadataValue<Ascii>,
     role: &'static str,
 }
 
-impl Users {
+impl DatabaseUserCreator {
     /// Returns one creator for each client.
-    pub fn of(clients: Vec<Client>, owner: &Token, role: &'static str) -> Vec<Self> {
+    pub fn for_clients(clients: Vec<Client>, owner: &Token, role: &'static str) -> Vec<Self> {
         let one = |client| Self {
             client,
             owner: owner.header.clone(),
@@ -268,35 +271,41 @@ impl Users {
     }
 }
 
-impl Maker for Users {
-    type Thing = String;
+impl Creator for DatabaseUserCreator {
+    type Item = String;
 
-    async fn make(&mut self, _number: usize, _ttl: Duration) -> Outcome<String> {
+    async fn create(&mut self, _number: usize, _ttl: Duration) -> Outcome<String> {
         let call = ReadRequest {
             path: format!("db/creds/{}", self.role),
             ..ReadRequest::default()
         };
-        let mut answer = Ok(String::new());
-        for _ in 0..TRIES_MAX {
-            let made = self.client.secrets.read(with(call.clone(), &self.owner));
-            answer = made.await.map(|made| made.into_inner().lease_id);
+        let mut response = Ok(String::new());
+        for _ in 0..ATTEMPTS_MAX {
+            let read = self
+                .client
+                .secrets
+                .read(with_token(call.clone(), &self.owner));
+            response = read.await.map(|read| read.into_inner().lease_id);
             // A retry may create an extra user, which is harmless.
-            match &answer {
+            match &response {
                 Err(status) if status.code() == Code::Unavailable => {}
                 _ => break,
             }
         }
-        answer.map_err(failed)
+        response.map_err(failed)
     }
 
     /// Tests by renewing, because a revoked lease can still be looked up until its user is dropped.
-    async fn refuses(&mut self, id: &String) -> Outcome<bool> {
+    async fn rejects(&mut self, id: &String) -> Outcome<bool> {
         let call = RenewLeaseRequest {
             lease_id: id.clone(),
             increment: None,
         };
-        let answer = self.client.leases.renew_lease(with(call, &self.owner));
-        match answer.await {
+        let response = self
+            .client
+            .leases
+            .renew_lease(with_token(call, &self.owner));
+        match response.await {
             Ok(_) => Ok(false),
             Err(status) if status.code() == Code::NotFound => Ok(true),
             Err(status) => Err(failed(status)),

@@ -8,25 +8,25 @@ use std::{path::Path, rc::Rc, time::Duration};
 use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
-pub use self::client::{Client, Leases, Token, Users, grant, request};
+pub use self::client::{Client, DatabaseUserCreator, LeaseCreator, Token, grant, request};
 use crate::{
-    client::{Pool, make_pool, make_stock, makers, measure_operation},
+    client::{Pool, create_pool, create_revocable_tokens, creator_count, measure_operation},
     closed_loop::{Sample, Window},
     limits::CHANNELS_MAX,
-    metrics::{self, Written, value},
-    operation::{Operation, Through},
-    system::{MAKER, MAKER_TEXT, System},
+    metrics::{self, WriteStats, value},
+    operation::{Operation, TargetNode},
+    system::{CREATOR_POLICY, CREATOR_POLICY_TEXT, System},
 };
 
 const LOOKUP_SELF: &str = "/tenure.v1.TokenService/LookupSelf";
 
 /// Server-side counts taken during a measurement.
 #[derive(Clone, Debug, Default)]
-pub struct Counted {
+pub struct ServerCounts {
     /// The average write volume of one request.
-    pub written: Written,
+    pub written: WriteStats,
     /// Reads that each node served itself.
-    pub answered: Vec<u64>,
+    pub served_locally: Vec<u64>,
 }
 
 /// A running Tenure cluster.
@@ -74,9 +74,9 @@ impl Tenure {
             tls,
             pool: Rc::default(),
         };
-        let active = tenure.node(Through::Active).await?;
+        let active = tenure.node(TargetNode::Active).await?;
         if let Some(client) = tenure.clients(active, 1).await?.pop() {
-            tenure.pool = make_pool(client).await?;
+            tenure.pool = create_pool(client).await?;
         }
         Ok(tenure)
     }
@@ -85,10 +85,10 @@ impl Tenure {
     ///
     /// # Errors
     /// Fails if there is no such node.
-    pub async fn node(&mut self, through: Through) -> Outcome<usize> {
+    pub async fn node(&mut self, through: TargetNode) -> Outcome<usize> {
         match through {
-            Through::Active => self.cluster.wait_active().await,
-            Through::Standby => self.cluster.standby().await,
+            TargetNode::Active => self.cluster.wait_active().await,
+            TargetNode::Standby => self.cluster.standby().await,
         }
     }
 
@@ -101,8 +101,8 @@ impl Tenure {
             .map_err(|error| error.to_string())?
             .tcp_nodelay(true);
         if self.tls {
-            let authority = Certificate::from_pem(self.cluster.authority.pem());
-            let tls = ClientTlsConfig::new().ca_certificate(authority);
+            let ca = Certificate::from_pem(self.cluster.authority.pem());
+            let tls = ClientTlsConfig::new().ca_certificate(ca);
             endpoint = endpoint
                 .tls_config(tls)
                 .map_err(|error| error.to_string())?;
@@ -112,8 +112,8 @@ impl Tenure {
         channels.iter().cycle().take(clients).map(client).collect()
     }
 
-    async fn scrape_active(&mut self) -> Outcome<metrics::Values> {
-        let active = self.node(Through::Active).await?;
+    async fn scrape_active(&mut self) -> Outcome<metrics::MetricValues> {
+        let active = self.node(TargetNode::Active).await?;
         metrics::scrape(self.cluster.node(active)?.metrics).await
     }
 
@@ -124,49 +124,52 @@ impl Tenure {
     pub async fn measure(
         &mut self,
         operation: Operation,
-        through: Through,
+        through: TargetNode,
         clients: usize,
         window: Window,
-    ) -> Outcome<(Sample, Counted)> {
+    ) -> Outcome<(Sample, ServerCounts)> {
         let node = self.node(through).await?;
-        let active = self.node(Through::Active).await?;
-        let stock = match operation {
+        let active = self.node(TargetNode::Active).await?;
+        let revocable = match operation {
             Operation::Revoke => {
-                make_stock(self.clients(active, makers(clients)).await?, window).await?
+                create_revocable_tokens(self.clients(active, creator_count(clients)).await?, window)
+                    .await?
             }
             _ => Vec::new(),
         };
         let clients = self.clients(node, clients).await?;
         let before = self.scrape().await?;
-        let sample = measure_operation(clients, operation, &self.pool, stock, window).await?;
+        let sample = measure_operation(clients, operation, &self.pool, revocable, window).await?;
         let after = self.scrape().await?;
-        let mut counted = Counted::default();
-        if operation.reads() {
-            counted.answered = metrics::answered(&before, &after, LOOKUP_SELF);
+        let mut counts = ServerCounts::default();
+        if operation.is_read() {
+            counts.served_locally = metrics::served_locally(&before, &after, LOOKUP_SELF);
             // Otherwise a standby that forwards reads would appear to serve them itself.
-            let mut others = (0..).zip(&counted.answered).filter(|(at, _)| *at != node);
-            if others.any(|(_, answered)| *answered > 0)
-                || counted
-                    .answered
+            let mut others = (0..)
+                .zip(&counts.served_locally)
+                .filter(|(at, _)| *at != node);
+            if others.any(|(_, served)| *served > 0)
+                || counts
+                    .served_locally
                     .get(node)
-                    .is_none_or(|answered| *answered == 0)
+                    .is_none_or(|served| *served == 0)
             {
                 return Err(format!(
                     "reads were sent to node {node}, but the counts served by each node are {:?}",
-                    counted.answered
+                    counts.served_locally
                 ));
             }
         } else if let (Some(before), Some(after)) = (before.get(active), after.get(active)) {
-            counted.written = Written::between(before, after)?;
+            counts.written = WriteStats::between(before, after)?;
         }
-        Ok((sample, counted))
+        Ok((sample, counts))
     }
 
     /// Returns the metrics of all nodes.
     ///
     /// # Errors
     /// Fails if a node does not respond.
-    pub async fn scrape(&self) -> Outcome<Vec<metrics::Values>> {
+    pub async fn scrape(&self) -> Outcome<Vec<metrics::MetricValues>> {
         let mut all = Vec::new();
         for node in &self.cluster.nodes {
             all.push(metrics::scrape(node.metrics).await?);
@@ -178,14 +181,14 @@ impl Tenure {
 impl System for Tenure {
     type Client = Client;
     const NAME: &'static str = "Tenure";
-    const LOOK_EVERY: Duration = Duration::from_millis(20);
+    const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
     fn nodes(&self) -> usize {
         self.cluster.nodes.len()
     }
 
     async fn active(&mut self) -> Outcome<usize> {
-        self.node(Through::Active).await
+        self.node(TargetNode::Active).await
     }
 
     async fn connect(&self, node: usize, clients: usize) -> Outcome<Vec<Client>> {
@@ -196,8 +199,12 @@ impl System for Tenure {
         Rc::clone(&self.pool)
     }
 
-    async fn write_maker(&mut self) -> Outcome<()> {
-        let written = self.cluster.client()?.write_policy(MAKER, MAKER_TEXT).await;
+    async fn write_creator_policy(&mut self) -> Outcome<()> {
+        let written = self
+            .cluster
+            .client()?
+            .write_policy(CREATOR_POLICY, CREATOR_POLICY_TEXT)
+            .await;
         written.map(drop).map_err(|error| error.to_string())
     }
 
@@ -208,13 +215,13 @@ impl System for Tenure {
         Ok(tree + prefix == 0.0)
     }
 
-    async fn cleared(&mut self) -> Outcome<i64> {
+    async fn expired_count(&mut self) -> Outcome<i64> {
         let values = self.scrape_active().await?;
-        let of = |kind: &str| {
+        let count = |kind: &str| {
             let name = format!("tenure_expiration_lateness_seconds_count{{kind=\"{kind}\"}}");
             values.get(&name).copied().unwrap_or_default()
         };
-        Ok((of("token") + of("lease")) as i64)
+        Ok((count("token") + count("lease")) as i64)
     }
 }
 

@@ -70,6 +70,6 @@ pub(super) fn run(args: AgentArgs) -> Result<u8, Failure> {
         client_key: connection.client_key.map(PathBuf::from),
         tls_server_name: connection.tls_server_name,
     };
-    let done = tenure_agent::serve(&options);
-    done.map_err(|error| Failure::local(format!("Error: {error}")))
+    let result = tenure_agent::serve(&options);
+    result.map_err(|error| Failure::local(format!("Error: {error}")))
 }

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
-use tenure_agent::inject::annotation::Takes;
+use tenure_agent::inject::annotation::ValueType;
 use tenure_agent::inject::values::Defaults;
 use tenure_agent::inject::{InjectorOptions, serve, table};
 use tenure_edge::config::{LogConfig, LogFormat, LogLevel};
@@ -62,7 +62,7 @@ impl Args for PodArgs {
                 default => format!(". Default: {default}"),
             };
             let about = annotation.about.trim_end_matches('.').replace('`', "");
-            let takes = annotation.takes;
+            let takes = annotation.value_type;
             let arg = Arg::new(flag)
                 .long(flag)
                 .help(format!("{about}{default}. Annotation: {}", annotation.name))
@@ -75,7 +75,7 @@ impl Args for PodArgs {
                     value => takes.check(value).map(|()| value.to_owned()),
                 });
             Some(match takes {
-                Takes::Flag => arg
+                ValueType::Flag => arg
                     .value_name("BOOL")
                     .num_args(0..=1)
                     .require_equals(true)
@@ -112,7 +112,7 @@ impl FromArgMatches for PodArgs {
 
 /// Runs the webhook until it stops, and returns the exit code.
 pub(super) fn run(args: AgentInjectArgs) -> Result<u8, Failure> {
-    let done = serve(InjectorOptions {
+    let result = serve(InjectorOptions {
         listen: args.listen,
         cert_file: args.tls_cert_file,
         key_file: args.tls_key_file,
@@ -122,6 +122,6 @@ pub(super) fn run(args: AgentInjectArgs) -> Result<u8, Failure> {
         },
         defaults: args.pods.0,
     });
-    done.map_err(|error| Failure::local(format!("Error: {error}")))?;
+    result.map_err(|error| Failure::local(format!("Error: {error}")))?;
     Ok(code::OK)
 }

@@ -104,7 +104,7 @@ pub(crate) async fn run(command: AuditCommand, context: &mut Context<'_>) -> Res
 }
 
 /// Strips leading and trailing slashes.
-fn trimmed(text: &str) -> &str {
+fn trim_slashes(text: &str) -> &str {
     text.trim_matches('/')
 }
 
@@ -112,8 +112,8 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     let devices = context.client(&args.common)?.list_audit_devices().await;
     let devices = devices.map_err(|error| Failure::call("listing audits", &error))?;
     if devices.is_empty() {
-        let told = "No audit devices are enabled.";
-        return Err(Failure::nothing(told));
+        let message = "No audit devices are enabled.";
+        return Err(Failure::not_found(message));
     }
     let report = audit_report(&devices, args.detailed);
     args.common
@@ -129,7 +129,7 @@ async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failu
         parts.ok_or_else(|| Failure::local("Error: options must have the form key=value"))
     });
     let options = options.collect::<Result<BTreeMap<_, _>, _>>()?;
-    let path = trimmed(args.path.as_deref().unwrap_or(&args.kind));
+    let path = trim_slashes(args.path.as_deref().unwrap_or(&args.kind));
     let device = AuditDevice {
         path: path.to_owned(),
         r#type: args.kind.clone(),
@@ -143,27 +143,27 @@ async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failu
         .await;
     enabled.map_err(|error| Failure::call("enabling audit device", &error))?;
     let kind = &args.kind;
-    let told = format!("Success! Enabled the {kind} audit device at: {path}/");
-    context.console.line(&told)?;
+    let message = format!("Success! Enabled the {kind} audit device at: {path}/");
+    context.console.line(&message)?;
     Ok(code::OK)
 }
 
 async fn disable(args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let path = trimmed(&args.path);
+    let path = trim_slashes(&args.path);
     let disabled = context
         .client(&args.common)?
         .disable_audit_device(path)
         .await;
     disabled.map_err(|error| Failure::call("disabling audit device", &error))?;
-    let told = format!("Success! Disabled audit device (if it was enabled) at: {path}/");
-    context.console.line(&told)?;
+    let message = format!("Success! Disabled audit device (if it was enabled) at: {path}/");
+    context.console.line(&message)?;
     Ok(code::OK)
 }
 
 async fn hash(args: HashArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let hash = client
-        .hash_audit_input(trimmed(&args.path), &args.input)
+        .hash_audit_input(trim_slashes(&args.path), &args.input)
         .await;
     let hash = hash.map_err(|error| Failure::call("hashing", &error))?;
     context.console.line(&hash)?;

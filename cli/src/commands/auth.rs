@@ -39,14 +39,14 @@ pub(crate) async fn run(command: AuthCommand, context: &mut Context<'_>) -> Resu
 async fn help(args: HelpArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let method = match Method::find(&args.method) {
         Some(method) => method,
-        None => at_path(&args, context).await?,
+        None => method_at_path(&args, context).await?,
     };
     context.console.line(method.help())?;
     Ok(code::OK)
 }
 
 /// Returns the type of the auth method mounted at the given path.
-async fn at_path(args: &HelpArgs, context: &mut Context<'_>) -> Result<Method, Failure> {
+async fn method_at_path(args: &HelpArgs, context: &mut Context<'_>) -> Result<Method, Failure> {
     let client = context.client(&args.common)?;
     let enabled = client.list_auth_methods().await;
     let enabled = enabled.map_err(|error| Failure::call("listing auth methods", &error))?;

@@ -23,6 +23,6 @@ pub(crate) async fn run(args: DeleteArgs, context: &mut Context<'_>) -> Result<u
         .delete(path)
         .await
         .map_err(|error| Failure::call("deleting", &error))?;
-    let told = format!("Success! Data deleted (if it existed) at: {path}");
-    context.success(&args.common, &told, &deleted.warnings)
+    let message = format!("Success! Data deleted (if it existed) at: {path}");
+    context.success(&args.common, &message, &deleted.warnings)
 }

@@ -14,15 +14,15 @@ use crate::{
 /// Keys per request.
 const PAGE_ROWS: u32 = 500;
 /// The maximum number of keys. All keys are held in memory for sorting.
-const NAMES_MAX: usize = 100_000;
+const KEYS_MAX: usize = 100_000;
 
 /// The depth of a listing.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Levels {
+pub(crate) enum ListDepth {
     /// Only the direct children of the path.
-    One,
+    Children,
     /// All secrets under the path, recursively.
-    All,
+    Recursive,
 }
 
 /// Flags of `tenure list` and `tenure scan`.
@@ -37,28 +37,28 @@ pub(crate) struct ListArgs {
 }
 
 pub(crate) async fn run(
-    levels: Levels,
+    depth: ListDepth,
     args: ListArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let path = args.path.trim_matches('/');
-    show(levels, &client, path, &args.common, context).await
+    show(depth, &client, path, &args.common, context).await
 }
 
 /// Lists `path` and prints the keys.
 pub(super) async fn show(
-    levels: Levels,
+    depth: ListDepth,
     client: &Client,
     path: &str,
     common: &CommonArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let (keys, warnings) = all(levels, client, path).await?;
+    let (keys, warnings) = fetch_all(depth, client, path).await?;
     // The JSON and YAML of a list are an array, which cannot hold warnings.
     print_warnings(&warnings, context.console);
     if keys.is_empty() {
-        return Err(Failure::nothing(format!("No entries found at {path}")));
+        return Err(Failure::not_found(format!("No entries found at {path}")));
     }
     let report = keys_report(&keys);
     common.output.show(&report, context.env, context.console)?;
@@ -66,18 +66,18 @@ pub(super) async fn show(
 }
 
 /// Returns the keys of one page, the token of the next page, and the warnings.
-async fn page(
-    levels: Levels,
+async fn fetch_page(
+    depth: ListDepth,
     client: &Client,
     path: &str,
     page_token: &str,
 ) -> Result<(Vec<String>, String, Vec<String>), Error> {
-    Ok(match levels {
-        Levels::One => {
+    Ok(match depth {
+        ListDepth::Children => {
             let page = client.list(path, PAGE_ROWS, page_token).await?;
             (page.keys, page.next_page_token, page.warnings)
         }
-        Levels::All => {
+        ListDepth::Recursive => {
             let page = client.scan(path, PAGE_ROWS, page_token).await?;
             (page.keys, page.next_page_token, page.warnings)
         }
@@ -85,21 +85,21 @@ async fn page(
 }
 
 /// Returns the sorted keys and the distinct warnings of all pages.
-async fn all(
-    levels: Levels,
+async fn fetch_all(
+    depth: ListDepth,
     client: &Client,
     path: &str,
 ) -> Result<(Vec<String>, Vec<String>), Failure> {
     let mut warnings = BTreeSet::new();
     let (mut keys, mut page_token) = (Vec::new(), String::new());
     loop {
-        let page = page(levels, client, path, &page_token).await;
+        let page = fetch_page(depth, client, path, &page_token).await;
         let (more, next, page_warnings) = page.map_err(|error| Failure::call("listing", &error))?;
         keys.extend(more);
         warnings.extend(page_warnings);
-        if keys.len() > NAMES_MAX {
+        if keys.len() > KEYS_MAX {
             return Err(Failure::local(format!(
-                "Error: the path has more than {NAMES_MAX} keys; list a longer prefix"
+                "Error: the path has more than {KEYS_MAX} keys; list a longer prefix"
             )));
         }
         page_token = next;

@@ -38,7 +38,7 @@ use std::{
 use clap::{Args, Subcommand};
 use tenure_client::Client;
 
-use self::list::Levels;
+use self::list::ListDepth;
 use crate::{
     connection::ConnectionArgs,
     console::Console,
@@ -93,7 +93,7 @@ pub(crate) enum Command {
     /// Delete the data at a path
     Delete(delete::DeleteArgs),
     /// Unwrap a wrapped response. The wrapping token works only once
-    #[command(after_help = token::SECRETS)]
+    #[command(after_help = token::TOKEN_ARGUMENT_HELP)]
     Unwrap(unwrap::UnwrapArgs),
     /// Read and write secrets in a key/value engine, version 1 or 2
     #[command(subcommand, arg_required_else_help = true)]
@@ -184,12 +184,12 @@ impl Context<'_> {
 
     /// Prints the wrapping token if the response was wrapped. It replaces the command's own result,
     /// because the command received no data.
-    fn show_wrapped(&mut self, done: Result<u8, Failure>) -> Result<u8, Failure> {
+    fn show_wrapped(&mut self, result: Result<u8, Failure>) -> Result<u8, Failure> {
         let Some((client, output)) = self.wrapping.take() else {
-            return done;
+            return result;
         };
         let Some(info) = client.take_wrap_info() else {
-            return done;
+            return result;
         };
         output.show(&wrapped_report(info), self.env, self.console)?;
         Ok(code::OK)
@@ -221,11 +221,11 @@ pub(crate) fn run(command: Command, env: &Env, console: &mut Console) -> Result<
         console,
         wrapping: None,
     };
-    let done = carry_out(command, &mut context);
-    context.show_wrapped(done)
+    let result = dispatch(command, &mut context);
+    context.show_wrapped(result)
 }
 
-fn carry_out(command: Command, context: &mut Context<'_>) -> Result<u8, Failure> {
+fn dispatch(command: Command, context: &mut Context<'_>) -> Result<u8, Failure> {
     match command {
         // The server and the agent create their own runtimes and handle signals themselves.
         Command::Server(args) => server::run(&args),
@@ -247,8 +247,8 @@ fn carry_out(command: Command, context: &mut Context<'_>) -> Result<u8, Failure>
         Command::Read(args) => interruptible(read::run(args, context)),
         Command::Write(args) => interruptible(write::run(args, context)),
         Command::Patch(args) => interruptible(patch::run(args, context)),
-        Command::List(args) => interruptible(list::run(Levels::One, args, context)),
-        Command::Scan(args) => interruptible(list::run(Levels::All, args, context)),
+        Command::List(args) => interruptible(list::run(ListDepth::Children, args, context)),
+        Command::Scan(args) => interruptible(list::run(ListDepth::Recursive, args, context)),
         Command::Unwrap(args) => interruptible(unwrap::run(args, context)),
         Command::Delete(args) => interruptible(delete::run(args, context)),
         Command::Kv(command) => interruptible(kv::run(command, context)),

@@ -34,13 +34,13 @@ pub(crate) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8
         })
         .await
         .map_err(|error| Failure::call("patching", &error))?;
-    let answer = WriteResponse {
+    let response = WriteResponse {
         data: patched.data,
         warnings: patched.warnings,
         ..WriteResponse::default()
     };
     write::report(
-        answer,
+        response,
         path,
         client.last_request_id(),
         &args.common,

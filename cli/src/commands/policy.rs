@@ -82,15 +82,15 @@ pub(crate) async fn run(command: PolicyCommand, context: &mut Context<'_>) -> Re
 }
 
 async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let text = text_of(&args.file)?;
+    let text = read_policy_file(&args.file)?;
     let client = context.client(&args.common)?;
     let written = client.write_policy(&args.name, &text).await;
     let warnings = written.map_err(|error| Failure::call("writing policy", &error))?;
     for warning in warnings {
         context.console.error(&format!("WARNING! {warning}\n"));
     }
-    let told = format!("Success! Uploaded policy: {}\n", args.name);
-    context.console.print(&told)?;
+    let message = format!("Success! Uploaded policy: {}\n", args.name);
+    context.console.print(&message)?;
     Ok(code::OK)
 }
 
@@ -120,29 +120,30 @@ async fn delete(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure
     let client = context.client(&args.common)?;
     let deleted = client.delete_policy(&args.name).await;
     deleted.map_err(|error| Failure::call("deleting policy", &error))?;
-    let told = format!("Success! Deleted policy: {}\n", args.name);
-    context.console.print(&told)?;
+    let message = format!("Success! Deleted policy: {}\n", args.name);
+    context.console.print(&message)?;
     Ok(code::OK)
 }
 
 fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let text = text_of(&args.file)?;
+    let text = read_policy_file(&args.file)?;
     let formatted = tenure_core::policy::fmt(&text)
         .map_err(|error| Failure::local(format!("Error formatting policy: {error}")))?;
     if args.file == "-" {
         context.console.print(&formatted)?;
     } else {
         // Write a temporary file and rename it, so that a full disk cannot truncate the policy.
-        let aside = format!("{}.new", args.file);
-        let written = fs::write(&aside, formatted).and_then(|()| fs::rename(&aside, &args.file));
+        let temp_path = format!("{}.new", args.file);
+        let written =
+            fs::write(&temp_path, formatted).and_then(|()| fs::rename(&temp_path, &args.file));
         written.map_err(|error| Failure::local(format!("Error writing {}: {error}", args.file)))?;
-        let told = format!("Success! Formatted policy: {}\n", args.file);
-        context.console.print(&told)?;
+        let message = format!("Success! Formatted policy: {}\n", args.file);
+        context.console.print(&message)?;
     }
     Ok(code::OK)
 }
 
-fn text_of(file: &str) -> Result<String, Failure> {
+fn read_policy_file(file: &str) -> Result<String, Failure> {
     let mut text = String::new();
     let read = match file {
         "-" => io::stdin()

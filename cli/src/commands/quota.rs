@@ -136,33 +136,33 @@ pub(crate) async fn run(command: QuotaCommand, context: &mut Context<'_>) -> Res
     }
 }
 
-fn failed(doing: &'static str) -> impl Fn(tenure_client::Error) -> Failure {
-    move |error| Failure::call(doing, &error)
+fn failed(action: &'static str) -> impl Fn(tenure_client::Error) -> Failure {
+    move |error| Failure::call(action, &error)
 }
 
 async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let (common, one, limits) = match command {
+    let (common, single, limits) = match command {
         RateLimitCommand::Write(args) => {
             let client = context.client(&args.common)?;
             let limit = proto::RateLimit {
                 name: args.name.clone(),
                 path: args.path,
                 rate: args.rate,
-                interval: args.interval.map(wire),
-                block_interval: args.block_interval.map(wire),
+                interval: args.interval.map(to_proto_duration),
+                block_interval: args.block_interval.map(to_proto_duration),
             };
             let written = client.write_rate_limit(limit).await;
             written.map_err(failed("writing the rate limit"))?;
-            let told = format!("Success! Set the rate limit: {}\n", args.name);
-            context.console.print(&told)?;
+            let message = format!("Success! Set the rate limit: {}\n", args.name);
+            context.console.print(&message)?;
             return Ok(code::OK);
         }
         RateLimitCommand::Delete(args) => {
             let client = context.client(&args.common)?;
             let deleted = client.delete_rate_limit(&args.name).await;
             deleted.map_err(failed("deleting the rate limit"))?;
-            let told = format!("Success! Removed the rate limit: {}\n", args.name);
-            context.console.print(&told)?;
+            let message = format!("Success! Removed the rate limit: {}\n", args.name);
+            context.console.print(&message)?;
             return Ok(code::OK);
         }
         RateLimitCommand::Read(args) => {
@@ -185,35 +185,35 @@ async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Res
         }
     };
     if limits.is_empty() {
-        return Err(Failure::nothing("No rate limits found"));
+        return Err(Failure::not_found("No rate limits found"));
     }
-    let report = rate_limits_report(&limits, one);
+    let report = rate_limits_report(&limits, single);
     common.output.show(&report, context.env, context.console)?;
     Ok(code::OK)
 }
 
 async fn lease_count(command: LeaseCountCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let (common, one, quotas) = match command {
+    let (common, single, quotas) = match command {
         LeaseCountCommand::Write(args) => {
             let client = context.client(&args.common)?;
             let written = client.write_lease_count(&args.name, &args.path, args.max_leases);
             let counting = written.await.map_err(failed("writing the quota"))?;
-            let mut told = format!("Success! Set the lease-count quota: {}\n", args.name);
+            let mut message = format!("Success! Set the lease-count quota: {}\n", args.name);
             if counting {
-                told.push_str(
+                message.push_str(
                     "Existing leases and tokens are still being counted. Until that \
                      finishes, the quota is enforced against the partial count.\n",
                 );
             }
-            context.console.print(&told)?;
+            context.console.print(&message)?;
             return Ok(code::OK);
         }
         LeaseCountCommand::Delete(args) => {
             let client = context.client(&args.common)?;
             let deleted = client.delete_lease_count(&args.name).await;
             deleted.map_err(failed("deleting the quota"))?;
-            let told = format!("Success! Removed the lease-count quota: {}\n", args.name);
-            context.console.print(&told)?;
+            let message = format!("Success! Removed the lease-count quota: {}\n", args.name);
+            context.console.print(&message)?;
             return Ok(code::OK);
         }
         LeaseCountCommand::Read(args) => {
@@ -236,9 +236,9 @@ async fn lease_count(command: LeaseCountCommand, context: &mut Context<'_>) -> R
         }
     };
     if quotas.is_empty() {
-        return Err(Failure::nothing("No lease-count quotas found"));
+        return Err(Failure::not_found("No lease-count quotas found"));
     }
-    let report = lease_quotas_report(&quotas, one);
+    let report = lease_quotas_report(&quotas, single);
     common.output.show(&report, context.env, context.console)?;
     Ok(code::OK)
 }
@@ -253,8 +253,8 @@ async fn config(args: ConfigArgs, context: &mut Context<'_>) -> Result<u8, Failu
         return Ok(code::OK);
     }
     let exempt = args.exempt_path.map(|paths| {
-        let given = paths.into_iter().filter(|path| !path.is_empty());
-        given.collect()
+        let non_empty = paths.into_iter().filter(|path| !path.is_empty());
+        non_empty.collect()
     });
     let written = client.write_quota_config(exempt, args.headers).await;
     written.map_err(failed("writing the configuration"))?;
@@ -264,7 +264,7 @@ async fn config(args: ConfigArgs, context: &mut Context<'_>) -> Result<u8, Failu
     Ok(code::OK)
 }
 
-fn wire(duration: Duration) -> tenure_client::proto::Duration {
+fn to_proto_duration(duration: Duration) -> tenure_client::proto::Duration {
     tenure_client::proto::Duration {
         seconds: i64::try_from(duration.as_secs()).unwrap_or(i64::MAX),
         nanos: i32::try_from(duration.subsec_nanos()).unwrap_or(0),

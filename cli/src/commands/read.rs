@@ -43,7 +43,7 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
     Ok(match deleted {
         // Like Vault's 404 for a deleted version, the response has metadata. The exit code reports
         // the deletion.
-        true => code::REFUSED,
+        true => code::REJECTED,
         false => code::OK,
     })
 }

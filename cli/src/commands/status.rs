@@ -34,7 +34,7 @@ pub(crate) async fn run(args: StatusArgs, context: &mut Context<'_>) -> Result<u
         .output
         .show(&report, context.env, context.console)?;
     Ok(if status.sealed || !status.initialized {
-        code::REFUSED
+        code::REJECTED
     } else {
         code::OK
     })
@@ -111,21 +111,21 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         join_error: status.join_error.clone(),
         no_quorum: ha.no_quorum,
         removed_from_cluster: ha.removed,
-        problems: status.problems.iter().map(problem).collect(),
+        problems: status.problems.iter().map(problem_body).collect(),
     };
     Report::flat(key_values(&rows(status, &ha)), body)
 }
 
-fn problem(known: &Problem) -> ProblemBody {
+fn problem_body(problem: &Problem) -> ProblemBody {
     ProblemBody {
-        kind: known.kind.clone(),
-        text: known.text.clone(),
-        since: known.since.as_ref().map(time),
+        kind: problem.kind.clone(),
+        text: problem.text.clone(),
+        since: problem.since.as_ref().map(time),
     }
 }
 
 fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
-    let known = |text: &str| {
+    let or_na = |text: &str| {
         if text.is_empty() {
             "n/a".to_owned()
         } else {
@@ -133,7 +133,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         }
     };
     let mut rows = vec![
-        ("Seal Type", known(&status.r#type)),
+        ("Seal Type", or_na(&status.r#type)),
         ("Initialized", status.initialized.to_string()),
         ("Sealed", status.sealed.to_string()),
     ];
@@ -147,13 +147,13 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
     if status.sealed && !status.recovery_seal {
         let progress = format!("{}/{}", status.progress, status.threshold);
         rows.push(("Unseal Progress", progress));
-        rows.push(("Unseal Nonce", known(&status.nonce)));
+        rows.push(("Unseal Nonce", or_na(&status.nonce)));
     }
-    rows.push(("Version", known(&status.version)));
-    rows.push(("Storage Type", known(&status.storage_type)));
+    rows.push(("Version", or_na(&status.version)));
+    rows.push(("Storage Type", or_na(&status.storage_type)));
     if !status.sealed && status.initialized {
-        rows.push(("Cluster Name", known(&status.cluster_name)));
-        rows.push(("Cluster ID", known(&status.cluster_id)));
+        rows.push(("Cluster Name", or_na(&status.cluster_name)));
+        rows.push(("Cluster ID", or_na(&status.cluster_id)));
     }
     rows.push(("HA Enabled", "true".to_owned()));
     if !status.sealed && status.initialized {
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sealed_node_shows_its_progress_and_an_open_one_its_cluster() {
+    fn sealed_node_shows_progress_and_unsealed_node_shows_cluster() {
         let mut status = SealStatus {
             r#type: "shamir".into(),
             initialized: true,
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_serve_says_why() {
+    fn unavailable_node_reports_the_reason() {
         let status = |ha| SealStatus {
             initialized: true,
             ha: Some(ha),

@@ -18,7 +18,7 @@ pub(super) enum TokenKind {
 
 impl TokenKind {
     /// Converts to the protobuf enum value. `None` becomes unspecified.
-    pub(super) fn wire(kind: Option<Self>) -> i32 {
+    pub(super) fn to_proto(kind: Option<Self>) -> i32 {
         let kind = match kind {
             None => RoleTokenType::Unspecified,
             Some(Self::Service) => RoleTokenType::Service,

@@ -26,8 +26,8 @@ pub(crate) async fn run(args: UnwrapArgs, context: &mut Context<'_>) -> Result<u
     };
     let token = token.ok_or_else(|| Failure::local("Error: specify the wrapping token"))?;
     let client = context.anonymous(&args.common)?;
-    let opened = client.open_wrapped(token).await;
-    let opened = opened.map_err(|error| Failure::call("unwrapping", &error))?;
+    let unwrapped = client.open_wrapped(token).await;
+    let unwrapped = unwrapped.map_err(|error| Failure::call("unwrapping", &error))?;
     let id = client.last_request_id();
-    write::show(opened, id, &args.common.output, context)
+    write::show(unwrapped, id, &args.common.output, context)
 }

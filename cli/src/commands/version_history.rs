@@ -18,7 +18,7 @@ pub(crate) struct VersionHistoryArgs {
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct VersionRow {
     version: String,
     first_active: String,
 }
@@ -32,19 +32,19 @@ pub(crate) async fn run(
         .list_versions()
         .await
         .map_err(|error| Failure::call("listing versions", &error))?;
-    let shown = versions.into_iter().map(|run| Shown {
+    let entries = versions.into_iter().map(|run| VersionRow {
         first_active: run.first_active.as_ref().map_or_else(String::new, time),
         version: run.version,
     });
-    let shown: Vec<_> = shown.collect();
-    let rows = shown.iter();
+    let entries: Vec<_> = entries.collect();
+    let rows = entries.iter();
     let rows: Vec<_> = rows
         .map(|run| vec![run.version.clone(), run.first_active.clone()])
         .collect();
     let report = Report {
         table: columns(&["Version", "First Active"], &rows),
-        fields: Map::from_iter([("versions".to_owned(), json!(shown))]),
-        document: shown,
+        fields: Map::from_iter([("versions".to_owned(), json!(entries))]),
+        document: entries,
         warnings: Vec::new(),
     };
     args.common

@@ -39,14 +39,14 @@ pub(crate) async fn run(args: WriteArgs, context: &mut Context<'_>) -> Result<u8
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
     // Built-in paths accept request IDs only through their own gRPC services.
-    let is_served = ["sys/", "auth/token/"]
+    let is_builtin = ["sys/", "auth/token/"]
         .iter()
-        .any(|first| path.starts_with(first));
+        .any(|prefix| path.starts_with(prefix));
     let written = client
         .write(WriteRequest {
             path: path.to_owned(),
             data: data.into_bytes(),
-            request_id: match is_served {
+            request_id: match is_builtin {
                 true => String::new(),
                 false => new_request_id(),
             },
@@ -83,53 +83,53 @@ pub(super) fn report(
 
 /// Prints a response: a wrapping token, a token, a lease, or data.
 pub(super) fn show(
-    answer: WriteResponse,
+    response: WriteResponse,
     request_id: Option<String>,
     output: &OutputArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let (env, console) = (context.env, &mut *context.console);
-    if let Some(info) = answer.wrap_info {
+    if let Some(info) = response.wrap_info {
         let info = WrapInfo {
-            warnings: answer.warnings,
+            warnings: response.warnings,
             ..info
         };
         output.show(&wrapped_report(info), env, console)?;
-    } else if let Some(auth) = answer.auth {
+    } else if let Some(auth) = response.auth {
         let auth = Auth {
-            warnings: [auth.warnings, answer.warnings].concat(),
+            warnings: [auth.warnings, response.warnings].concat(),
             ..auth
         };
         output.show(&auth_report(auth, request_id), env, console)?;
-    } else if !answer.lease_id.is_empty() && !answer.data.is_empty() {
+    } else if !response.lease_id.is_empty() && !response.data.is_empty() {
         let read = ReadResponse {
-            data: answer.data,
-            lease_id: answer.lease_id,
-            lease_duration: answer.lease_duration,
-            renewable: answer.renewable,
-            warnings: answer.warnings,
+            data: response.data,
+            lease_id: response.lease_id,
+            lease_duration: response.lease_duration,
+            renewable: response.renewable,
+            warnings: response.warnings,
             ..ReadResponse::default()
         };
         output.show(&leased_report(read, request_id)?, env, console)?;
-    } else if !answer.lease_id.is_empty() {
+    } else if !response.lease_id.is_empty() {
         let report = granted_report(
-            answer.lease_id,
-            answer.lease_duration,
-            answer.renewable,
-            answer.warnings,
+            response.lease_id,
+            response.lease_duration,
+            response.renewable,
+            response.warnings,
             request_id,
         );
         output.show(&report, env, console)?;
     } else {
-        let life = answer.lease_duration;
-        let report = data_report(&answer.data, life, answer.warnings, request_id)?;
+        let ttl = response.lease_duration;
+        let report = data_report(&response.data, ttl, response.warnings, request_id)?;
         output.show(&report, env, console)?;
     }
     // A status below 400 means that the caller accepts partial failure
     // (`partial_failure_response_code`).
-    if answer.partial_status >= 400 {
+    if response.partial_status >= 400 {
         console.error("Error: some items of the batch failed; see \"error\" in batch_results");
-        return Ok(code::REFUSED);
+        return Ok(code::REJECTED);
     }
     Ok(code::OK)
 }

@@ -3,39 +3,39 @@
 use serde_json::{Map, Value, json};
 use tenure_client::proto::AuditDevice;
 
-use super::{Report, columns, or_none};
+use super::{Report, columns, or_na};
 
 /// Builds the output of `audit list`.
 pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Map<String, Value>> {
     let document = devices.iter().map(|device| {
         let path = format!("{}/", device.path);
-        let shown = json!({
+        let titles = json!({
             "type": device.r#type,
             "description": device.description,
             "options": device.options,
             "local": true,
             "path": path,
         });
-        (path, shown)
+        (path, titles)
     });
     let document: Map<_, _> = document.collect();
     let rows = devices.iter().map(|device| {
         let mut row = vec![
             format!("{}/", device.path),
             device.r#type.clone(),
-            or_none(&device.description),
+            or_na(&device.description),
         ];
         if detailed {
             let options = device.options.iter();
             let options = options.map(|(name, value)| format!("{name}={value}"));
-            row.push(or_none(&options.collect::<Vec<_>>().join(" ")));
+            row.push(or_na(&options.collect::<Vec<_>>().join(" ")));
         }
         row
     });
     let header = ["Path", "Type", "Description", "Options"];
-    let shown = if detailed { &header[..] } else { &header[..3] };
+    let titles = if detailed { &header[..] } else { &header[..3] };
     Report {
-        table: columns(shown, &rows.collect::<Vec<_>>()),
+        table: columns(titles, &rows.collect::<Vec<_>>()),
         fields: document.clone(),
         document,
         warnings: Vec::new(),

@@ -65,7 +65,7 @@ fn rows(
     lease: Option<i64>,
     meta: &BTreeMap<String, String>,
 ) -> Vec<(String, String)> {
-    let duration = lease.map_or_else(|| "∞".to_owned(), duration::show);
+    let duration = lease.map_or_else(|| "∞".to_owned(), duration::format_seconds);
     let identity_policies = body.identity_policies.as_deref().unwrap_or_default();
     let rows = [
         // The token is empty after a renewal by accessor. A batch token has no accessor.
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_vaults() {
+    fn table_matches_vault() {
         assert_eq!(
             auth_report(auth(), None).table,
             "Key                  Value\n\
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_token_has_not_is_said_in_its_row() {
+    fn missing_token_or_accessor_is_shown_as_na() {
         let renewed_by_accessor = proto::Auth {
             client_token: String::new(),
             ..auth()
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_of_the_identity_count_beside_those_of_the_token() {
+    fn policies_include_identity_policies() {
         let report = auth_report(
             proto::Auth {
                 identity_policies: vec!["admin".into(), "dev".into()],
@@ -174,10 +174,10 @@ mod tests {
             },
             None,
         );
-        let shown = |name: &str| report.fields[name].clone();
-        assert_eq!(shown("token_policies"), json!(["default", "dev"]));
-        assert_eq!(shown("identity_policies"), json!(["admin", "dev"]));
-        assert_eq!(shown("policies"), json!(["admin", "default", "dev"]));
+        let field = |name: &str| report.fields[name].clone();
+        assert_eq!(field("token_policies"), json!(["default", "dev"]));
+        assert_eq!(field("identity_policies"), json!(["admin", "dev"]));
+        assert_eq!(field("policies"), json!(["admin", "default", "dev"]));
     }
 
     #[test]

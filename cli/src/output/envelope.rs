@@ -40,14 +40,18 @@ impl<D, A> Envelope<D, A> {
 
 impl<D> Envelope<D, ()> {
     /// Sets the lease duration and the warnings.
-    pub(crate) fn with_life(mut self, lease_duration: i64, warnings: &[String]) -> Self {
+    pub(crate) fn with_ttl_and_warnings(
+        mut self,
+        lease_duration: i64,
+        warnings: &[String],
+    ) -> Self {
         self.lease_duration = lease_duration;
         self.warnings = (!warnings.is_empty()).then(|| warnings.to_vec());
         self
     }
 
     /// Sets the lease ID, duration and renewability.
-    pub(crate) fn on_lease(mut self, id: String, seconds: i64, renewable: bool) -> Self {
+    pub(crate) fn with_lease(mut self, id: String, seconds: i64, renewable: bool) -> Self {
         (self.lease_id, self.lease_duration, self.renewable) = (id, seconds, renewable);
         self
     }
@@ -83,7 +87,7 @@ impl Envelope<(), ()> {
 
     /// Returns a response that has only warnings.
     pub(crate) fn warnings(warnings: &[String]) -> Self {
-        Self::empty().with_life(0, warnings)
+        Self::empty().with_ttl_and_warnings(0, warnings)
     }
 
     /// Returns a response that issues a lease.

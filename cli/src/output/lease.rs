@@ -19,7 +19,7 @@ pub(crate) fn granted_report(
     let seconds = lease_duration.map_or(0, |duration| duration.seconds);
     let rows = [
         ("lease_id", lease_id.clone()),
-        ("lease_duration", duration::show(seconds)),
+        ("lease_duration", duration::format_seconds(seconds)),
         ("lease_renewable", renewable.to_string()),
     ]
     .map(|(key, value)| (key.to_owned(), value));
@@ -41,16 +41,16 @@ pub(crate) fn lease_report(
     lease: &proto::LeaseInfo,
     request_id: Option<String>,
 ) -> Report<Envelope<Map<String, Value>, ()>> {
-    let moment = |at: &Option<tenure_client::proto::Timestamp>| at.as_ref().map(time);
+    let format_time = |at: &Option<tenure_client::proto::Timestamp>| at.as_ref().map(time);
     let path = lease.lease_id.rsplit_once('/').map_or("", |(path, _)| path);
     let payload = lease.payload.as_ref().map(|bytes| STANDARD.encode(bytes));
     let mut data = Map::new();
     for (key, value) in [
         ("creation_ttl", json!(seconds(&lease.creation_ttl))),
-        ("expire_time", json!(moment(&lease.expire_time))),
+        ("expire_time", json!(format_time(&lease.expire_time))),
         ("id", json!(lease.lease_id)),
-        ("issue_time", json!(moment(&lease.issue_time))),
-        ("last_renewal", json!(moment(&lease.last_renewal_time))),
+        ("issue_time", json!(format_time(&lease.issue_time))),
+        ("last_renewal", json!(format_time(&lease.last_renewal_time))),
         ("owner_accessor", json!(lease.owner_accessor)),
         ("owner_display_name", json!(lease.owner_display_name)),
         ("path", json!(path)),
@@ -61,8 +61,8 @@ pub(crate) fn lease_report(
         data.insert(key.to_owned(), value);
     }
     let cell = |key: &str, value: &Value| match key {
-        "ttl" => life(&lease.ttl),
-        "creation_ttl" => life(&lease.creation_ttl),
+        "ttl" => format_ttl(&lease.ttl),
+        "creation_ttl" => format_ttl(&lease.creation_ttl),
         _ => plain(value),
     };
     let rows: Vec<_> = data
@@ -92,16 +92,16 @@ pub(crate) struct LeaseRow {
 
 /// Builds the output of `lease list`.
 pub(crate) fn leases_report(leases: &[proto::LeaseSummary]) -> Report<Vec<LeaseRow>> {
-    let moment = |at: &Option<tenure_client::proto::Timestamp>| at.as_ref().map(time);
+    let format_time = |at: &Option<tenure_client::proto::Timestamp>| at.as_ref().map(time);
     let document: Vec<_> = leases
         .iter()
         .map(|lease| LeaseRow {
             id: lease.lease_id.clone(),
             ttl: seconds(&lease.ttl),
             renewable: lease.renewable,
-            issue_time: moment(&lease.issue_time),
-            expire_time: moment(&lease.expire_time),
-            last_renewal: moment(&lease.last_renewal_time),
+            issue_time: format_time(&lease.issue_time),
+            expire_time: format_time(&lease.expire_time),
+            last_renewal: format_time(&lease.last_renewal_time),
             owner_accessor: lease.owner_accessor.clone(),
             owner_display_name: lease.owner_display_name.clone(),
         })
@@ -112,7 +112,7 @@ pub(crate) fn leases_report(leases: &[proto::LeaseSummary]) -> Report<Vec<LeaseR
         .map(|(row, lease)| {
             vec![
                 row.id.clone(),
-                life(&lease.ttl),
+                format_ttl(&lease.ttl),
                 row.renewable.to_string(),
                 row.owner_display_name.clone(),
                 row.owner_accessor.clone(),
@@ -162,9 +162,10 @@ pub(crate) fn lease_count_report(
 }
 
 /// Formats a TTL for a table. A missing TTL is infinite.
-fn life(duration: &Option<tenure_client::proto::Duration>) -> String {
-    let shown = |duration: &tenure_client::proto::Duration| duration::show(duration.seconds);
-    duration.as_ref().map_or_else(|| "∞".to_owned(), shown)
+fn format_ttl(duration: &Option<tenure_client::proto::Duration>) -> String {
+    let format =
+        |duration: &tenure_client::proto::Duration| duration::format_seconds(duration.seconds);
+    duration.as_ref().map_or_else(|| "∞".to_owned(), format)
 }
 
 fn seconds(duration: &Option<tenure_client::proto::Duration>) -> i64 {
@@ -175,15 +176,15 @@ fn seconds(duration: &Option<tenure_client::proto::Duration>) -> i64 {
 mod tests {
     use super::*;
 
-    fn lasting(seconds: i64) -> Option<tenure_client::proto::Duration> {
+    fn duration_secs(seconds: i64) -> Option<tenure_client::proto::Duration> {
         Some(tenure_client::proto::Duration { seconds, nanos: 0 })
     }
 
     #[test]
-    fn a_grant_looks_like_vaults_lease() {
+    fn granted_lease_output_matches_vault() {
         let report = granted_report(
             "db/prod/abc".into(),
-            lasting(3600),
+            duration_secs(3600),
             true,
             vec!["capped".into()],
             Some("5f2e".into()),
@@ -206,11 +207,11 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_lease_has_no_payload() {
+    fn payload_is_base64_or_null_when_withheld() {
         let mut lease = proto::LeaseInfo {
             lease_id: "db/prod/abc".into(),
             payload: Some(b"secret".to_vec()),
-            ttl: lasting(59),
+            ttl: duration_secs(59),
             owner_display_name: "token-app".into(),
             ..Default::default()
         };

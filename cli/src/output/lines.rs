@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::{Format, OutputArgs, failed, yaml};
+use super::{Format, OutputArgs, json_error, yaml};
 use crate::{console::Console, env::Env, failure::Failure};
 
 /// Output flags of a streaming command.
@@ -30,13 +30,13 @@ impl LineArgs {
 /// Prints one event: `line` in table format, or `fields` in JSON and YAML.
 pub(crate) fn show_line(
     format: Format,
-    words: &str,
+    line: &str,
     fields: &Map<String, Value>,
     console: &mut Console,
 ) -> Result<(), Failure> {
     match format {
-        Format::Table => console.line(words),
-        Format::Json => console.line(&serde_json::to_string(fields).map_err(failed)?),
+        Format::Table => console.line(line),
+        Format::Json => console.line(&serde_json::to_string(fields).map_err(json_error)?),
         Format::Yaml => console.print(&format!("---\n{}", yaml(fields)?)),
     }
 }

@@ -1,9 +1,9 @@
 //! Prints command results as a table, JSON, YAML or a single field.
 
-mod answer;
 mod audit;
 mod auth;
 mod envelope;
+mod exact_json;
 mod lease;
 mod lines;
 mod policy;
@@ -20,17 +20,17 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 pub(crate) use self::{
-    answer::{Answer, Fields},
     audit::audit_report,
     auth::auth_report,
     envelope::Envelope,
+    exact_json::{ExactJson, Fields},
     lease::{granted_report, lease_count_report, lease_report, leases_report},
     lines::{LineArgs, show_line},
     policy::{capabilities_report, explained_report, names_report, policy_report},
     quota::{lease_quotas_report, quota_config_report, rate_limits_report},
     role::{role_report, tokens_report, tree_report},
     secret::{data_report, keys_report, kv_report, leased_report, mounts_report},
-    table::{columns, key_values, or_none},
+    table::{columns, key_values, or_na},
     token::token_report,
     wrapped::wrapped_report,
 };
@@ -78,7 +78,7 @@ impl OutputArgs {
     }
 
     /// Prints a report in the selected format.
-    pub(crate) fn show<D: Serialize, F: Named>(
+    pub(crate) fn show<D: Serialize, F: FieldLookup>(
         &self,
         report: &Report<D, F>,
         env: &Env,
@@ -112,7 +112,7 @@ impl OutputArgs {
         self.show(&report, env, console)
     }
 
-    fn render<D: Serialize, F: Named>(
+    fn render<D: Serialize, F: FieldLookup>(
         &self,
         report: &Report<D, F>,
         format: Format,
@@ -124,7 +124,7 @@ impl OutputArgs {
             })?;
             let mut text = Zeroizing::new(match format {
                 Format::Table => value.plain(),
-                Format::Json => serde_json::to_string(&value).map_err(failed)?,
+                Format::Json => serde_json::to_string(&value).map_err(json_error)?,
                 Format::Yaml => yaml(&value)?.trim_end().to_owned(),
             });
             if terminal {
@@ -135,7 +135,8 @@ impl OutputArgs {
         let text = match format {
             Format::Table => report.table.clone(),
             Format::Json => {
-                let mut text = serde_json::to_string_pretty(&report.document).map_err(failed)?;
+                let mut text =
+                    serde_json::to_string_pretty(&report.document).map_err(json_error)?;
                 text.push('\n');
                 text
             }
@@ -158,19 +159,19 @@ pub(crate) struct Report<D, F = serde_json::Map<String, Value>> {
 }
 
 /// A set of fields that `-field` can select by name.
-pub(crate) trait Named {
+pub(crate) trait FieldLookup {
     /// Returns the value of the field.
-    fn find(&self, name: &str) -> Option<Answer>;
+    fn find(&self, name: &str) -> Option<ExactJson>;
 }
 
-impl Named for serde_json::Map<String, Value> {
-    fn find(&self, name: &str) -> Option<Answer> {
-        self.get(name).map(Answer::from)
+impl FieldLookup for serde_json::Map<String, Value> {
+    fn find(&self, name: &str) -> Option<ExactJson> {
+        self.get(name).map(ExactJson::from)
     }
 }
 
-impl Named for Fields {
-    fn find(&self, name: &str) -> Option<Answer> {
+impl FieldLookup for Fields {
+    fn find(&self, name: &str) -> Option<ExactJson> {
         self.get(name).cloned()
     }
 }
@@ -178,7 +179,7 @@ impl Named for Fields {
 impl<D: Serialize> Report<D> {
     /// Creates a report whose fields are the top-level fields of its document.
     pub(crate) fn flat(table: String, document: D) -> Result<Self, Failure> {
-        let fields = match serde_json::to_value(&document).map_err(failed)? {
+        let fields = match serde_json::to_value(&document).map_err(json_error)? {
             Value::Object(fields) => fields,
             _ => serde_json::Map::new(),
         };
@@ -192,19 +193,19 @@ impl<D: Serialize> Report<D> {
 }
 
 fn yaml<D: Serialize>(document: &D) -> Result<String, Failure> {
-    let text = serde_json::to_string(document).map_err(failed)?;
-    let document = Answer::parse(&text).map_err(failed)?;
+    let text = serde_json::to_string(document).map_err(json_error)?;
+    let document = ExactJson::parse(&text).map_err(json_error)?;
     serde_saphyr::to_string(&document.for_yaml())
         .map_err(|error| Failure::local(format!("Error writing YAML: {error}")))
 }
 
-fn failed(error: serde_json::Error) -> Failure {
+fn json_error(error: serde_json::Error) -> Failure {
     Failure::local(format!("Error writing JSON: {error}"))
 }
 
 /// Formats a value as Vault does in tables and for `-field`.
 pub(crate) fn plain(value: &Value) -> String {
-    Answer::from(value).plain()
+    ExactJson::from(value).plain()
 }
 
 /// Prints the server's warnings, if there are any, to standard error.
@@ -246,22 +247,22 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_its_value_alone() {
-        let shown = |name: &str, format, terminal| {
+    fn field_flag_prints_only_the_value() {
+        let render = |name: &str, format, terminal| {
             args(Some(name))
                 .render(&report(), format, terminal)
                 .unwrap()
                 .to_string()
         };
-        assert_eq!(shown("token", Format::Table, false), "hvs.x");
-        assert_eq!(shown("token", Format::Table, true), "hvs.x\n");
-        assert_eq!(shown("token", Format::Json, false), "\"hvs.x\"");
-        assert_eq!(shown("uses", Format::Table, false), "3");
-        assert_eq!(shown("ok", Format::Table, false), "true");
-        assert_eq!(shown("none", Format::Table, false), "<nil>");
-        assert_eq!(shown("policies", Format::Table, false), "[a b]");
-        assert_eq!(shown("policies", Format::Json, false), "[\"a\",\"b\"]");
-        assert_eq!(shown("meta", Format::Table, false), "map[k:v]");
+        assert_eq!(render("token", Format::Table, false), "hvs.x");
+        assert_eq!(render("token", Format::Table, true), "hvs.x\n");
+        assert_eq!(render("token", Format::Json, false), "\"hvs.x\"");
+        assert_eq!(render("uses", Format::Table, false), "3");
+        assert_eq!(render("ok", Format::Table, false), "true");
+        assert_eq!(render("none", Format::Table, false), "<nil>");
+        assert_eq!(render("policies", Format::Table, false), "[a b]");
+        assert_eq!(render("policies", Format::Json, false), "[\"a\",\"b\"]");
+        assert_eq!(render("meta", Format::Table, false), "map[k:v]");
         let failure = args(Some("nope"))
             .render(&report(), Format::Table, false)
             .unwrap_err();
@@ -269,18 +270,18 @@ mod tests {
     }
 
     #[test]
-    fn json_and_yaml_show_the_document_and_the_table_the_table() {
-        let shown = |format| {
+    fn each_format_renders_its_representation() {
+        let render = |format| {
             args(None)
                 .render(&report(), format, false)
                 .unwrap()
                 .to_string()
         };
-        assert_eq!(shown(Format::Table), "the table\n");
-        let json: Value = serde_json::from_str(&shown(Format::Json)).unwrap();
+        assert_eq!(render(Format::Table), "the table\n");
+        let json: Value = serde_json::from_str(&render(Format::Json)).unwrap();
         assert_eq!(json, report().document);
-        assert!(shown(Format::Json).ends_with("}\n"));
-        let yaml = shown(Format::Yaml);
+        assert!(render(Format::Json).ends_with("}\n"));
+        let yaml = render(Format::Yaml);
         assert!(yaml.contains("token: hvs.x\n"), "{yaml}");
         // Strings that YAML would misparse are quoted.
         assert!(
@@ -292,15 +293,18 @@ mod tests {
 
     #[test]
     fn the_format_comes_from_the_flag_then_the_environment() {
-        let env = Env::of(&[("VAULT_FORMAT", "JSON")]);
+        let env = Env::from_pairs(&[("VAULT_FORMAT", "JSON")]);
         assert_eq!(args(None).format(&env).unwrap(), Format::Json);
         let flag = OutputArgs {
             format: Some(Format::Yaml),
             field: None,
         };
         assert_eq!(flag.format(&env).unwrap(), Format::Yaml);
-        assert_eq!(args(None).format(&Env::of(&[])).unwrap(), Format::Table);
-        let env = Env::of(&[("TENURE_FORMAT", "xml")]);
+        assert_eq!(
+            args(None).format(&Env::from_pairs(&[])).unwrap(),
+            Format::Table
+        );
+        let env = Env::from_pairs(&[("TENURE_FORMAT", "xml")]);
         assert_eq!(args(None).format(&env).unwrap_err().code(), 1);
     }
 }

@@ -36,17 +36,17 @@ pub(crate) fn names_report(names: &[String]) -> Report<Vec<String>> {
 
 /// Builds the output of `token capabilities`. For a single path it is only the list, as in Vault.
 pub(crate) fn capabilities_report(paths: &[proto::PathCapabilities]) -> Report<Value> {
-    let text = |one: &proto::PathCapabilities| one.capabilities.join(", ");
+    let text = |entry: &proto::PathCapabilities| entry.capabilities.join(", ");
     let (table, document) = match paths {
-        [one] => (format!("{}\n", text(one)), json!(one.capabilities)),
+        [entry] => (format!("{}\n", text(entry)), json!(entry.capabilities)),
         all => {
             let rows: Vec<_> = all
                 .iter()
-                .map(|one| vec![one.path.clone(), text(one)])
+                .map(|entry| vec![entry.path.clone(), text(entry)])
                 .collect();
             let document: Map<_, _> = all
                 .iter()
-                .map(|one| (one.path.clone(), json!(one.capabilities)))
+                .map(|entry| (entry.path.clone(), json!(entry.capabilities)))
                 .collect();
             (columns(&["Path", "Capabilities"], &rows), document.into())
         }
@@ -61,8 +61,8 @@ pub(crate) fn capabilities_report(paths: &[proto::PathCapabilities]) -> Report<V
 
 /// Builds the output of `token capabilities -explain`: each path with the rule that matches it.
 pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Value> {
-    let rows = paths.iter().map(|one| {
-        let rule = one.rule.clone().unwrap_or_default();
+    let rows = paths.iter().map(|entry| {
+        let rule = entry.rule.clone().unwrap_or_default();
         let path = match rule.path.as_str() {
             "" => "(none)".to_owned(),
             path => path.to_owned(),
@@ -73,27 +73,27 @@ pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Valu
             ("denied", &rule.denied_parameters),
         ];
         let parameters = parameters.iter().filter(|(_, names)| !names.is_empty());
-        let parameters = parameters.map(|(what, names)| format!("{what}: {}", names.join(", ")));
+        let parameters = parameters.map(|(label, names)| format!("{label}: {}", names.join(", ")));
         vec![
-            one.path.clone(),
-            one.capabilities.join(", "),
+            entry.path.clone(),
+            entry.capabilities.join(", "),
             path,
             rule.policies.join(", "),
             parameters.collect::<Vec<_>>().join("; "),
         ]
     });
     let header = ["Path", "Capabilities", "Rule", "Of Policies", "Parameters"];
-    let document = paths.iter().map(|one| {
-        let rule = one.rule.clone().unwrap_or_default();
-        let shown = json!({
-            "capabilities": one.capabilities,
+    let document = paths.iter().map(|entry| {
+        let rule = entry.rule.clone().unwrap_or_default();
+        let details = json!({
+            "capabilities": entry.capabilities,
             "rule": rule.path,
             "policies": rule.policies,
             "allowed_parameters": rule.allowed_parameters,
             "denied_parameters": rule.denied_parameters,
             "required_parameters": rule.required_parameters,
         });
-        (one.path.clone(), shown)
+        (entry.path.clone(), details)
     });
     Report {
         table: columns(&header, &rows.collect::<Vec<_>>()),

@@ -42,7 +42,7 @@ fn report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value> {
 }
 
 /// Builds the output of `quota rate-limit list`, or of `read` if `single` is set.
-pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], one: bool) -> Report<Value> {
+pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], single: bool) -> Report<Value> {
     let seconds = |at: &Option<tenure_client::proto::Duration>| at.as_ref().map(|at| at.seconds);
     let rows = limits.iter().map(|limit| {
         let interval = seconds(&limit.interval).unwrap_or_default();
@@ -51,20 +51,27 @@ pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], one: bool) -> Repo
             ("name", json!(limit.name), limit.name.clone()),
             ("path", json!(limit.path), limit.path.clone()),
             ("rate", json!(limit.rate), limit.rate.to_string()),
-            ("interval", json!(interval), duration::show(interval)),
+            (
+                "interval",
+                json!(interval),
+                duration::format_seconds(interval),
+            ),
             (
                 "block_interval",
                 json!(block),
-                block.map_or_else(|| "n/a".to_owned(), duration::show),
+                block.map_or_else(|| "n/a".to_owned(), duration::format_seconds),
             ),
         ]
     });
     let header = ["Name", "Path", "Rate", "Interval", "Block interval"];
-    report((!one).then_some(&header), rows.collect())
+    report((!single).then_some(&header), rows.collect())
 }
 
 /// Builds the output of `quota lease-count list`, or of `read` if `single` is set.
-pub(crate) fn lease_quotas_report(quotas: &[proto::LeaseCountQuota], one: bool) -> Report<Value> {
+pub(crate) fn lease_quotas_report(
+    quotas: &[proto::LeaseCountQuota],
+    single: bool,
+) -> Report<Value> {
     let rows = quotas.iter().map(|quota| {
         vec![
             ("name", json!(quota.name), quota.name.clone()),
@@ -83,7 +90,7 @@ pub(crate) fn lease_quotas_report(quotas: &[proto::LeaseCountQuota], one: bool) 
         ]
     });
     let header = ["Name", "Path", "Max leases", "Count", "Counting"];
-    report((!one).then_some(&header), rows.collect())
+    report((!single).then_some(&header), rows.collect())
 }
 
 /// Builds the output of `quota config`.

@@ -51,7 +51,7 @@ pub(crate) fn role_report(
         Value::Number(seconds) if matches!(key, "token_explicit_max_ttl" | "token_period") => {
             seconds
                 .as_i64()
-                .map_or_else(|| plain(value), duration::show)
+                .map_or_else(|| plain(value), duration::format_seconds)
         }
         _ => plain(value),
     };
@@ -94,7 +94,10 @@ pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>
                     token.role.clone()
                 },
                 token.policies.join(","),
-                ttl.map_or_else(|| "∞".to_owned(), |ttl| duration::show(ttl.seconds)),
+                ttl.map_or_else(
+                    || "∞".to_owned(),
+                    |ttl| duration::format_seconds(ttl.seconds),
+                ),
                 token.creation_time.as_ref().map_or_else(String::new, time),
                 token
                     .num_uses
@@ -119,7 +122,10 @@ pub(crate) fn tree_report(tokens: &[(usize, proto::TokenSummary)]) -> Report<Vec
             format!("{}{}", "  ".repeat(*depth), token.display_name),
             token.accessor.clone(),
             token.policies.join(","),
-            ttl.map_or_else(|| "∞".to_owned(), |ttl| duration::show(ttl.seconds)),
+            ttl.map_or_else(
+                || "∞".to_owned(),
+                |ttl| duration::format_seconds(ttl.seconds),
+            ),
             token.creation_time.as_ref().map_or_else(String::new, time),
         ]
     });
@@ -133,12 +139,12 @@ pub(crate) fn tree_report(tokens: &[(usize, proto::TokenSummary)]) -> Report<Vec
 }
 
 fn document(token: &proto::TokenSummary) -> Value {
-    let moment = |at: &Option<proto::Timestamp>| at.as_ref().map(time);
+    let format_time = |at: &Option<proto::Timestamp>| at.as_ref().map(time);
     json!({
         "accessor": token.accessor,
-        "creation_time": moment(&token.creation_time),
+        "creation_time": format_time(&token.creation_time),
         "display_name": token.display_name,
-        "expire_time": moment(&token.expire_time),
+        "expire_time": format_time(&token.expire_time),
         "num_uses": token.num_uses.unwrap_or(0),
         "orphan": token.orphan,
         "parent_accessor": token.parent_accessor,
@@ -160,18 +166,18 @@ fn seconds(duration: &Option<tenure_client::proto::Duration>) -> i64 {
 mod tests {
     use super::*;
 
-    fn lasting(seconds: i64) -> Option<tenure_client::proto::Duration> {
+    fn duration_secs(seconds: i64) -> Option<tenure_client::proto::Duration> {
         Some(tenure_client::proto::Duration { seconds, nanos: 0 })
     }
 
     #[test]
-    fn a_role_has_the_names_of_vaults_answer() {
+    fn role_output_uses_vault_field_names() {
         let report = role_report(
             &proto::TokenRole {
                 name: "ci".into(),
                 allowed_policies: vec!["a".into(), "b".into()],
                 renewable: true,
-                period: lasting(3600),
+                period: duration_secs(3600),
                 num_uses: Some(2),
                 token_type: RoleTokenType::DefaultBatch.into(),
                 ..Default::default()
@@ -190,8 +196,8 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_listed_with_who_and_how_long() {
-        let endless = proto::TokenSummary {
+    fn token_list_shows_role_and_ttl() {
+        let non_expiring = proto::TokenSummary {
             accessor: "acc".into(),
             display_name: "root".into(),
             policies: vec!["root".into()],
@@ -199,13 +205,13 @@ mod tests {
             orphan: true,
             ..Default::default()
         };
-        let ending = proto::TokenSummary {
+        let expiring = proto::TokenSummary {
             role: "ci".into(),
-            ttl: lasting(60),
+            ttl: duration_secs(60),
             num_uses: Some(3),
-            ..endless.clone()
+            ..non_expiring.clone()
         };
-        let report = tokens_report(&[endless, ending]);
+        let report = tokens_report(&[non_expiring, expiring]);
         let lines: Vec<&str> = report.table.lines().collect();
         assert!(lines[0].starts_with("Accessor"), "{}", report.table);
         assert!(report.table.contains('∞') && report.table.contains("1m"));

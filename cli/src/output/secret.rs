@@ -4,11 +4,11 @@ use serde_json::{Map, Value, json};
 use tenure_client::proto;
 
 use super::{
-    Answer, Envelope, Fields, Report, columns, key_values, or_none, plain, role::token_kind,
+    Envelope, ExactJson, Fields, Report, columns, key_values, or_na, plain, role::token_kind,
 };
 use crate::{duration, failure::Failure};
 
-type Shown = Envelope<Fields, ()>;
+type DataEnvelope = Envelope<Fields, ()>;
 
 /// Parses the data of a response and sorts its fields by name.
 fn object(data: &[u8]) -> Result<Fields, Failure> {
@@ -36,17 +36,20 @@ pub(crate) fn data_report(
     lease_duration: Option<tenure_client::proto::Duration>,
     warnings: Vec<String>,
     request_id: Option<String>,
-) -> Result<Report<Shown, Fields>, Failure> {
+) -> Result<Report<DataEnvelope, Fields>, Failure> {
     let data = object(data)?;
     let mut table = rows(&data);
     let seconds = lease_duration.map_or(0, |duration| duration.seconds);
     if lease_duration.is_some() {
-        table.insert(0, ("refresh_interval".into(), duration::show(seconds)));
+        table.insert(
+            0,
+            ("refresh_interval".into(), duration::format_seconds(seconds)),
+        );
     }
     Ok(Report {
         table: key_values(&table),
         document: Envelope::data(data.clone())
-            .with_life(seconds, &warnings)
+            .with_ttl_and_warnings(seconds, &warnings)
             .with_request_id(request_id),
         fields: data,
         warnings,
@@ -57,11 +60,11 @@ pub(crate) fn data_report(
 pub(crate) fn leased_report(
     read: proto::ReadResponse,
     request_id: Option<String>,
-) -> Result<Report<Shown, Fields>, Failure> {
+) -> Result<Report<DataEnvelope, Fields>, Failure> {
     let seconds = read.lease_duration.map_or(0, |duration| duration.seconds);
     let lease = [
         ("lease_id", read.lease_id.clone()),
-        ("lease_duration", duration::show(seconds)),
+        ("lease_duration", duration::format_seconds(seconds)),
         ("lease_renewable", read.renewable.to_string()),
     ];
     let lease = lease.map(|(key, value)| (key.to_owned(), value));
@@ -73,9 +76,9 @@ pub(crate) fn leased_report(
         ("lease_duration", json!(seconds)),
         ("lease_renewable", json!(read.renewable)),
     ];
-    let lease = lease.map(|(name, value)| (name.to_owned(), Answer::from(&value)));
+    let lease = lease.map(|(name, value)| (name.to_owned(), ExactJson::from(&value)));
     report.fields.0.splice(..0, lease);
-    report.document = (report.document).on_lease(read.lease_id, seconds, read.renewable);
+    report.document = (report.document).with_lease(read.lease_id, seconds, read.renewable);
     Ok(report)
 }
 
@@ -86,10 +89,10 @@ pub(crate) fn kv_report(
     data: &[u8],
     warnings: Vec<String>,
     request_id: Option<String>,
-) -> Result<Report<Shown, Fields>, Failure> {
+) -> Result<Report<DataEnvelope, Fields>, Failure> {
     let data = object(data)?;
     let part = |name: &str| match data.get(name) {
-        Some(Answer::Object(fields)) => Some(fields.clone()),
+        Some(ExactJson::Object(fields)) => Some(fields.clone()),
         _ => None,
     };
     let (fields, metadata) = (part("data"), part("metadata"));
@@ -108,7 +111,7 @@ pub(crate) fn kv_report(
     Ok(Report {
         table: table.trim_start_matches('\n').to_owned(),
         document: Envelope::data(data.clone())
-            .with_life(0, &warnings)
+            .with_ttl_and_warnings(0, &warnings)
             .with_request_id(request_id),
         fields: match versioned {
             true => fields.unwrap_or_default(),
@@ -143,12 +146,12 @@ pub(crate) fn mounts_report(
 ) -> Report<Map<String, Value>> {
     let document = mounts.iter().map(|mount| {
         let options = (!mount.options.is_empty()).then_some(&mount.options);
-        let mut shown = json!({
+        let mut entry = json!({
             "accessor": mount.accessor,
             "config": {
-                "default_lease_ttl": lifetimes(mount)[0],
+                "default_lease_ttl": ttls(mount)[0],
                 "force_no_cache": mount.force_no_cache,
-                "max_lease_ttl": lifetimes(mount)[1],
+                "max_lease_ttl": ttls(mount)[1],
             },
             "description": mount.description,
             "external_entropy_access": mount.external_entropy_access,
@@ -158,11 +161,11 @@ pub(crate) fn mounts_report(
             "type": mount.r#type,
             "uuid": mount.uuid,
         });
-        if let Some(kind) = kind_of_tokens(mount) {
-            shown["config"]["token_type"] = kind.into();
+        if let Some(kind) = token_type(mount) {
+            entry["config"]["token_type"] = kind.into();
         }
         if !mount.listing_visibility.is_empty() {
-            shown["config"]["listing_visibility"] = json!(mount.listing_visibility);
+            entry["config"]["listing_visibility"] = json!(mount.listing_visibility);
         }
         for (field, names) in [
             (
@@ -172,10 +175,10 @@ pub(crate) fn mounts_report(
             ("allowed_response_headers", &mount.allowed_response_headers),
         ] {
             if !names.is_empty() {
-                shown["config"][field] = json!(names);
+                entry["config"][field] = json!(names);
             }
         }
-        (mount.path.clone(), shown)
+        (mount.path.clone(), entry)
     });
     let document: Map<_, _> = document.collect();
     let rows: Vec<_> = mounts.iter().map(|mount| cells(mount, detailed)).collect();
@@ -194,14 +197,14 @@ pub(crate) fn mounts_report(
 }
 
 /// Returns the mount's default and maximum TTL in seconds. 0 means the system setting.
-fn lifetimes(mount: &proto::MountInfo) -> [i64; 2] {
+fn ttls(mount: &proto::MountInfo) -> [i64; 2] {
     let config = mount.config.unwrap_or_default();
-    let lifetimes = [config.default_lease_ttl, config.max_lease_ttl];
-    lifetimes.map(|ttl| ttl.map_or(0, |ttl| ttl.seconds))
+    let ttls = [config.default_lease_ttl, config.max_lease_ttl];
+    ttls.map(|ttl| ttl.map_or(0, |ttl| ttl.seconds))
 }
 
 /// Returns the token type of an auth method, or `None` if the mount has none.
-fn kind_of_tokens(mount: &proto::MountInfo) -> Option<&'static str> {
+fn token_type(mount: &proto::MountInfo) -> Option<&'static str> {
     let kind = mount.config.unwrap_or_default().token_type;
     (kind != i32::from(proto::RoleTokenType::Unspecified)).then(|| token_kind(kind))
 }
@@ -210,7 +213,7 @@ fn kind_of_tokens(mount: &proto::MountInfo) -> Option<&'static str> {
 fn cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)> {
     let ttl = |seconds| match seconds {
         0 => "system".to_owned(),
-        seconds => duration::show(seconds),
+        seconds => duration::format_seconds(seconds),
     };
     let mut cells = vec![
         ("Path", mount.path.clone()),
@@ -218,12 +221,12 @@ fn cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)
         ("Accessor", mount.accessor.clone()),
     ];
     if detailed {
-        let [default, max] = lifetimes(mount);
+        let [default, max] = ttls(mount);
         cells.extend([("Default TTL", ttl(default)), ("Max TTL", ttl(max))]);
-        cells.extend(kind_of_tokens(mount).map(|kind| ("Token Type", kind.to_owned())));
+        cells.extend(token_type(mount).map(|kind| ("Token Type", kind.to_owned())));
         cells.push(("Options", plain(&json!(mount.options))));
     }
-    cells.push(("Description", or_none(&mount.description)));
+    cells.push(("Description", or_na(&mount.description)));
     if detailed {
         cells.push(("UUID", mount.uuid.clone()));
         cells.push(("Local", mount.local.to_string()));
@@ -237,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_shown_digit_by_digit() {
+    fn numbers_in_secrets_keep_their_precision() {
         let data = br#"{"data":{"z":1.50,"id":12345678901234567890123},"metadata":{"version":1}}"#;
         let report = kv_report("kv/data/a", data, Vec::new(), None).unwrap();
         for text in ["1.50", "12345678901234567890123"] {
@@ -245,7 +248,7 @@ mod tests {
             let document = serde_json::to_string(&report.document).unwrap();
             assert!(document.contains(text), "{document}");
         }
-        let id = report.fields.get("id").map(Answer::plain);
+        let id = report.fields.get("id").map(ExactJson::plain);
         assert_eq!(id.as_deref(), Some("12345678901234567890123"));
     }
 }

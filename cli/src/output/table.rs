@@ -14,7 +14,7 @@ pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
         .into_iter()
         .chain(
             rows.iter()
-                .map(|row| row.iter().map(|cell| one_line(cell)).collect()),
+                .map(|row| row.iter().map(|cell| escape_controls(cell)).collect()),
         )
         .collect();
     let mut widths: Vec<usize> = Vec::new();
@@ -29,13 +29,13 @@ pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     }
     let mut text = String::new();
     for line in &lines {
-        let mut shown = String::new();
+        let mut rendered = String::new();
         for (cell, width) in line.iter().zip(&widths) {
-            shown.push_str(cell);
+            rendered.push_str(cell);
             let fill = width.saturating_sub(cell.chars().count()) + GAP;
-            shown.extend(std::iter::repeat_n(' ', fill));
+            rendered.extend(std::iter::repeat_n(' ', fill));
         }
-        text.push_str(shown.trim_end());
+        text.push_str(rendered.trim_end());
         text.push('\n');
     }
     text
@@ -45,13 +45,13 @@ pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
 pub(crate) fn key_values(rows: &[(String, String)]) -> String {
     let rows: Vec<Vec<String>> = rows
         .iter()
-        .map(|(key, value)| vec![key.clone(), or_none(value)])
+        .map(|(key, value)| vec![key.clone(), or_na(value)])
         .collect();
     columns(&["Key", "Value"], &rows)
 }
 
 /// Returns `text`, or `n/a` if it is empty.
-pub(crate) fn or_none(text: &str) -> String {
+pub(crate) fn or_na(text: &str) -> String {
     match text {
         "" => "n/a".to_owned(),
         text => text.to_owned(),
@@ -60,7 +60,7 @@ pub(crate) fn or_none(text: &str) -> String {
 
 /// Escapes control characters, so that a value from the server cannot move the cursor or start a
 /// new row.
-fn one_line(cell: &str) -> String {
+fn escape_controls(cell: &str) -> String {
     cell.chars()
         .flat_map(|letter| {
             let escaped = letter.is_control().then(|| letter.escape_default());

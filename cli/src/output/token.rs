@@ -42,7 +42,7 @@ fn cell(key: &str, value: &Value) -> String {
     match value {
         Value::Number(seconds) if DURATIONS.contains(&key) => seconds
             .as_i64()
-            .map_or_else(|| plain(value), duration::show),
+            .map_or_else(|| plain(value), duration::format_seconds),
         _ => plain(value),
     }
 }
@@ -53,7 +53,8 @@ fn data(token: &proto::TokenInfo) -> Map<String, Value> {
     let seconds = |duration: &Option<tenure_client::proto::Duration>| {
         duration.as_ref().map_or(0, |duration| duration.seconds)
     };
-    let moment = |timestamp: &Option<tenure_client::proto::Timestamp>| timestamp.as_ref().map(time);
+    let format_time =
+        |timestamp: &Option<tenure_client::proto::Timestamp>| timestamp.as_ref().map(time);
     let meta: Option<BTreeMap<_, _>> =
         (!token.meta.is_empty()).then(|| token.meta.iter().collect());
     // Vault reports -1 during the last use, and 0 for unlimited uses.
@@ -72,10 +73,10 @@ fn data(token: &proto::TokenInfo) -> Map<String, Value> {
     set("creation_ttl", json!(seconds(&token.creation_ttl)));
     set("display_name", json!(token.display_name));
     set("entity_id", json!(token.entity_id));
-    set("expire_time", json!(moment(&token.expire_time)));
+    set("expire_time", json!(format_time(&token.expire_time)));
     set("explicit_max_ttl", json!(seconds(&token.explicit_max_ttl)));
     set("id", json!(token.id));
-    set("issue_time", json!(moment(&token.issue_time)));
+    set("issue_time", json!(format_time(&token.issue_time)));
     set("meta", json!(meta));
     set("num_uses", json!(uses));
     set("orphan", json!(token.orphan));
@@ -115,7 +116,7 @@ mod tests {
         Some(tenure_client::proto::Timestamp { seconds, nanos: 0 })
     }
 
-    fn lasting(seconds: i64) -> Option<tenure_client::proto::Duration> {
+    fn duration_secs(seconds: i64) -> Option<tenure_client::proto::Duration> {
         Some(tenure_client::proto::Duration { seconds, nanos: 0 })
     }
 
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_token_looks_like_vaults() {
+    fn root_token_output_matches_vault() {
         let report = token_report(&root(), None);
         assert_eq!(
             report.table,
@@ -166,12 +167,12 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_periodic_token_on_its_last_use_shows_all_of_it() {
+    fn optional_fields_appear_when_set() {
         let report = token_report(
             &proto::TokenInfo {
                 num_uses: Some(0),
-                ttl: lasting(3599),
-                period: lasting(3600),
+                ttl: duration_secs(3599),
+                period: duration_secs(3600),
                 expire_time: at(1_700_003_600),
                 last_renewal_time: at(1_700_000_100),
                 meta: [("user".to_owned(), "ann".to_owned())].into(),

@@ -13,7 +13,7 @@ pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> 
     let mut rows = vec![
         ("wrapping_token", info.token.clone()),
         ("wrapping_accessor", info.accessor.clone()),
-        ("wrapping_token_ttl", duration::show(seconds)),
+        ("wrapping_token_ttl", duration::format_seconds(seconds)),
         ("wrapping_token_creation_time", created.clone()),
         ("wrapping_token_creation_path", info.creation_path.clone()),
     ];
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_looks_like_vaults() {
+    fn output_matches_vault() {
         let report = wrapped_report(proto::WrapInfo {
             token: "hvs.x".into(),
             accessor: "acc".into(),

@@ -16,9 +16,9 @@ use crate::{
 
 /// The result of renewing the token.
 #[derive(Debug)]
-pub(super) struct Granted {
+pub(super) struct TokenGrant {
     /// The granted TTL, or `None` if the token does not expire.
-    pub(super) life: Option<Duration>,
+    pub(super) ttl: Option<Duration>,
     /// The server's warnings.
     pub(super) warnings: Vec<String>,
 }
@@ -33,32 +33,32 @@ pub(super) trait RenewalApi: Send + 'static {
     ) -> impl Future<Output = Result<v1::KeepAliveResponse, Error>> + Send;
 
     /// Renews the client's token.
-    fn token(
+    fn renew_token(
         &mut self,
         increment: Option<Duration>,
         limit: Duration,
-    ) -> impl Future<Output = Result<Granted, Error>> + Send;
+    ) -> impl Future<Output = Result<TokenGrant, Error>> + Send;
 
     /// Returns the token's remaining TTL, or `None` if it does not expire.
-    fn token_life(
+    fn token_ttl(
         &mut self,
         limit: Duration,
     ) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
 }
 
 /// The [`RenewalApi`] of a real cluster.
-pub(super) struct Cluster {
+pub(super) struct ClusterApi {
     /// The client whose token opens the streams. It may be replaced.
     clients: watch::Receiver<Client>,
     keep_alive: KeepAlive,
 }
 
-impl Cluster {
+impl ClusterApi {
     pub(super) fn new(mut clients: watch::Receiver<Client>) -> Self {
         let keep_alive = clients
             .borrow_and_update()
             .keep_alive()
-            .without_waiting_for_room();
+            .fail_fast_when_full();
         Self {
             clients,
             keep_alive,
@@ -79,39 +79,43 @@ impl Cluster {
                 .clients
                 .borrow_and_update()
                 .keep_alive()
-                .without_waiting_for_room();
+                .fail_fast_when_full();
         }
         let end = Instant::now() + limit;
-        let answer = self.keep_alive.exchange(message, limit).await;
-        let is_invalid = |answer: &Result<_, Error>| {
-            let refused = answer.as_ref().err();
+        let response = self.keep_alive.exchange(message, limit).await;
+        let is_invalid = |response: &Result<_, Error>| {
+            let refused = response.as_ref().err();
             refused.is_some_and(|error| error.reason() == Some(INVALID_TOKEN))
         };
-        if !message.renewals.is_empty() || !is_invalid(&answer) {
-            return answer;
+        if !message.renewals.is_empty() || !is_invalid(&response) {
+            return response;
         }
         // The client has no valid token, so try to open the stream with one of the message's
         // tokens.
-        for part in &message.tokens {
-            let Ok(client) = self.client().with_token(Secret::new(part.token.as_str())) else {
+        for entry in &message.tokens {
+            let Ok(client) = self.client().with_token(Secret::new(entry.token.as_str())) else {
                 continue;
             };
-            let mut keep_alive = client.keep_alive().without_waiting_for_room();
-            let left = end.saturating_duration_since(Instant::now());
-            let answer = keep_alive.exchange(message, left).await;
-            if !is_invalid(&answer) {
+            let mut keep_alive = client.keep_alive().fail_fast_when_full();
+            let remaining = end.saturating_duration_since(Instant::now());
+            let response = keep_alive.exchange(message, remaining).await;
+            if !is_invalid(&response) {
                 self.keep_alive = keep_alive;
-                return answer;
+                return response;
             }
         }
         Ok(v1::KeepAliveResponse {
             results: Vec::new(),
-            tokens: message.tokens.iter().map(unary::ended).collect(),
+            tokens: message
+                .tokens
+                .iter()
+                .map(unary::invalid_token_result)
+                .collect(),
         })
     }
 }
 
-impl RenewalApi for Cluster {
+impl RenewalApi for ClusterApi {
     async fn exchange(
         &mut self,
         message: &v1::KeepAliveRequest,
@@ -120,53 +124,54 @@ impl RenewalApi for Cluster {
         let end = Instant::now() + limit;
         match self.over_stream(message, limit).await {
             Err(error) if error.reason() == Some(TOO_MANY_STREAMS) => {
-                let (client, left) = (self.client(), end.saturating_duration_since(Instant::now()));
-                let answer = unary::exchange(&client, message, left).await?;
+                let (client, remaining) =
+                    (self.client(), end.saturating_duration_since(Instant::now()));
+                let response = unary::exchange(&client, message, remaining).await?;
                 // Change nodes only if this one served nothing, because the next one may be
                 // unresponsive.
-                if !has_served(&answer) {
+                if !has_served(&response) {
                     client.prefer_next();
                 }
-                Ok(answer)
+                Ok(response)
             }
-            answer => answer,
+            response => response,
         }
     }
 
-    async fn token(
+    async fn renew_token(
         &mut self,
         increment: Option<Duration>,
         limit: Duration,
-    ) -> Result<Granted, Error> {
+    ) -> Result<TokenGrant, Error> {
         let client = self.client();
-        let answer = client
+        let response = client
             .with_deadline(limit)
             .renew_self(increment)
             .await
             .inspect_err(|error| client.avoid(error))?;
-        Ok(Granted {
-            life: answer.lease_duration.map(life),
-            warnings: answer.warnings,
+        Ok(TokenGrant {
+            ttl: response.lease_duration.map(to_std_duration),
+            warnings: response.warnings,
         })
     }
 
-    async fn token_life(&mut self, limit: Duration) -> Result<Option<Duration>, Error> {
-        let answer = self.client().with_deadline(limit).lookup_self().await?;
-        Ok(answer.ttl.map(life))
+    async fn token_ttl(&mut self, limit: Duration) -> Result<Option<Duration>, Error> {
+        let response = self.client().with_deadline(limit).lookup_self().await?;
+        Ok(response.ttl.map(to_std_duration))
     }
 }
 
 /// Returns whether the node renewed anything or returned a lease-specific error.
-fn has_served(answer: &v1::KeepAliveResponse) -> bool {
-    let of_tokens = answer.tokens.iter().flat_map(|token| &token.results);
-    let mut leases = answer.results.iter().chain(of_tokens);
-    let mut tokens = answer.tokens.iter();
+fn has_served(response: &v1::KeepAliveResponse) -> bool {
+    let token_leases = response.tokens.iter().flat_map(|token| &token.results);
+    let mut leases = response.results.iter().chain(token_leases);
+    let mut tokens = response.tokens.iter();
     leases.any(|lease| lease.lease_duration.is_some() || lease.reason.starts_with("LEASE_"))
         || tokens.any(|token| token.lease_duration.is_some())
 }
 
 /// Converts a protobuf duration, capped at protobuf's maximum. A negative one becomes zero.
-pub(super) fn life(duration: prost_types::Duration) -> Duration {
-    let most = Duration::from_secs(DURATION_SECONDS_MAX);
-    Duration::try_from(duration).unwrap_or_default().min(most)
+pub(super) fn to_std_duration(duration: prost_types::Duration) -> Duration {
+    let max = Duration::from_secs(DURATION_SECONDS_MAX);
+    Duration::try_from(duration).unwrap_or_default().min(max)
 }

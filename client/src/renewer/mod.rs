@@ -2,9 +2,9 @@
 //! when their [`Renewer`] is dropped.
 
 mod api;
-mod board;
 mod key;
 mod plan;
+mod state;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -20,18 +20,20 @@ use tokio::{sync::watch, task::JoinSet};
 
 pub use self::key::RenewableKey;
 use self::{
-    api::Cluster,
-    board::{RenewerState, Terms},
-    plan::Plan,
+    api::ClusterApi,
+    plan::RenewalPlan,
+    state::{RenewalSettings, RenewerState},
 };
-use crate::{call::Client, error::Error, retry::chance, secret::Secret, tokens::wire};
+use crate::{
+    call::Client, error::Error, retry::random_u64, secret::Secret, tokens::try_proto_duration,
+};
 
 /// Renews tokens and leases in the background. See [`Client::renewer`]. Dropping it stops all
 /// renewals, and the tokens and leases then expire at the end of their TTLs.
 pub struct Renewer {
     /// The client whose token opens the streams.
     clients: watch::Sender<Client>,
-    board: Arc<RenewerState>,
+    state: Arc<RenewerState>,
     tasks: JoinSet<()>,
 }
 
@@ -102,18 +104,18 @@ pub struct LeaseTerms {
 impl LeaseTerms {
     /// Schedules the first renewal at the given time, or by default before two thirds of the TTL
     /// have passed.
-    fn terms(self, first: Option<Instant>) -> Terms {
+    fn into_settings(self, first_renewal: Option<Instant>) -> RenewalSettings {
         let asked_at = self.asked_at.into();
         let mut plan = match self.life {
-            Some(life) => Plan::given(asked_at, life, chance()),
-            None => Plan::new(asked_at),
+            Some(ttl) => RenewalPlan::from_ttl(asked_at, ttl, random_u64()),
+            None => RenewalPlan::new(asked_at),
         };
-        match first {
+        match first_renewal {
             Some(at) => plan.renew_by(at.into()),
             None if self.renewable && self.life.is_some() => {}
-            None => plan.over(plan.ends_at()),
+            None => plan.stop_renewing(plan.ends_at()),
         }
-        Terms {
+        RenewalSettings {
             increment: None,
             plan,
         }
@@ -127,14 +129,14 @@ impl Client {
     ///
     /// The renewer uses this client's token. After a new login, create a new renewer.
     pub fn renewer(&self) -> Renewer {
-        let board = Arc::new(RenewerState::default());
+        let state = Arc::new(RenewerState::default());
         let mut tasks = JoinSet::new();
         let clients = watch::Sender::new(self.clone());
-        let cluster = Cluster::new(clients.subscribe());
-        tasks.spawn(tasks::leases(Arc::clone(&board), cluster));
+        let cluster = ClusterApi::new(clients.subscribe());
+        tasks.spawn(tasks::renew_leases(Arc::clone(&state), cluster));
         Renewer {
             clients,
-            board,
+            state,
             tasks,
         }
     }
@@ -147,9 +149,10 @@ impl Renewer {
     /// `increment` is the TTL to request at each renewal. It defaults to the creation TTL.
     #[must_use]
     pub fn and_token(mut self, increment: Option<Duration>) -> Self {
-        let board = Arc::clone(&self.board);
-        let cluster = Cluster::new(self.clients.subscribe());
-        self.tasks.spawn(tasks::token(board, cluster, increment));
+        let state = Arc::clone(&self.state);
+        let cluster = ClusterApi::new(self.clients.subscribe());
+        self.tasks
+            .spawn(tasks::renew_own_token(state, cluster, increment));
         self
     }
 
@@ -166,8 +169,8 @@ impl Renewer {
         lease_id: impl Into<String>,
         increment: Option<Duration>,
     ) -> Result<(), Error> {
-        let terms = Terms::now(increment.map(wire).transpose()?);
-        self.board.keep(lease_id.into(), None, terms)
+        let settings = RenewalSettings::immediate(increment.map(try_proto_duration).transpose()?);
+        self.state.add_lease(lease_id.into(), None, settings)
     }
 
     /// The former name of [`Renewer::add_lease`].
@@ -193,9 +196,9 @@ impl Renewer {
         &self,
         name: impl Into<String>,
         token: Secret,
-        given: LeaseTerms,
+        terms: LeaseTerms,
     ) -> Result<(), Error> {
-        (self.board).keep_token(name.into(), token, given.terms(None))
+        (self.state).add_token(name.into(), token, terms.into_settings(None))
     }
 
     /// Adds a lease of the token that was added as `name`. The first renewal is attempted by the
@@ -207,29 +210,29 @@ impl Renewer {
         &self,
         name: &str,
         lease_id: impl Into<String>,
-        given: LeaseTerms,
-        first: Instant,
+        terms: LeaseTerms,
+        first_renewal: Instant,
     ) -> Result<(), Error> {
-        let terms = given.terms(Some(first));
-        self.board.keep(lease_id.into(), Some(name), terms)
+        let settings = terms.into_settings(Some(first_renewal));
+        self.state.add_lease(lease_id.into(), Some(name), settings)
     }
 
     /// Renews the leases of the named token immediately. Use it to check that they are still valid
     /// after events may have been missed.
     pub fn renew_leases_of(&self, name: &str) {
-        self.board.hasten_leases_of(name);
+        self.state.renew_leases_now(name);
     }
 
     /// Stops renewing a lease, or a token and its leases; they expire at the end of their TTL. Takes
     /// a [`Renewable`] or a lease ID.
-    pub fn forget(&self, kept: &(impl RenewableKey + ?Sized)) {
-        self.board.forget(&kept.to_renewable());
+    pub fn forget(&self, key: &(impl RenewableKey + ?Sized)) {
+        self.state.forget(&key.to_renewable());
     }
 
     /// Records that a token or lease is known from another source to be invalid. It is reported as
     /// [`RenewalEvent::Gone`], as are a token's leases.
-    pub fn end(&self, kept: &Renewable, reason: &str) {
-        self.board.end(kept, reason);
+    pub fn end(&self, key: &Renewable, reason: &str) {
+        self.state.mark_gone(key, reason);
     }
 
     /// Opens future streams with this client's token, for example after a new login. Leases of the
@@ -241,7 +244,7 @@ impl Renewer {
     /// Waits for the next event. Only the latest event of each token and lease is buffered, so
     /// memory stays bounded and a slow reader skips outdated events. This method is cancel safe.
     pub async fn next(&self) -> (Renewable, RenewalEvent) {
-        self.board.next().await
+        self.state.next().await
     }
 }
 
@@ -249,7 +252,7 @@ impl fmt::Debug for Renewer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Renewer")
             .field("client", &*self.clients.borrow())
-            .field("leases", &self.board.leases())
+            .field("leases", &self.state.lease_count())
             .finish_non_exhaustive()
     }
 }

@@ -14,22 +14,22 @@ use crate::limits::{
 
 /// The renewal schedule of one token or lease.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct RenewalPlan {
     /// The expiry time, if known.
     ends_at: Option<Instant>,
     /// The TTL that the last successful renewal granted.
-    granted: Duration,
+    granted_ttl: Duration,
     /// Whether granted TTLs are shrinking, because the max TTL is near.
     capped: bool,
     /// The number of consecutive failed renewals.
     failures: u32,
     /// The next renewal. If `None`, the plan only waits for the expiry.
-    next: Option<Slot>,
+    next: Option<RenewalWindow>,
 }
 
 /// The time range of a renewal. It may join a batch from `from`, and is due by `at`.
 #[derive(Clone, Copy, Debug)]
-struct Slot {
+struct RenewalWindow {
     from: Instant,
     at: Instant,
 }
@@ -38,18 +38,18 @@ struct Slot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
     /// The TTL has run out.
-    Ended,
+    Expired,
     /// The renewal is due.
     Now,
     /// The renewal is due at this time, but may join a batch now.
-    Along(Instant),
+    Soon(Instant),
     /// Nothing is due before this time, or ever if `None`.
     Later(Option<Instant>),
 }
 
 /// The outcome of a successful renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum RenewalOutcome {
     /// The token or lease can be renewed again.
     Renewed,
     /// The max TTL has been reached. This is reported again after an intervening failure.
@@ -58,29 +58,29 @@ pub(super) enum Answer {
     StillAtMax,
 }
 
-impl Plan {
+impl RenewalPlan {
     /// Creates a plan whose first renewal is due immediately.
     pub(super) fn new(now: Instant) -> Self {
         Self {
             ends_at: None,
-            granted: Duration::ZERO,
+            granted_ttl: Duration::ZERO,
             capped: false,
             failures: 0,
-            next: Some(Slot { from: now, at: now }),
+            next: Some(RenewalWindow { from: now, at: now }),
         }
     }
 
     /// Creates a plan for a token or lease that was issued at `at` with this TTL.
-    pub(super) fn given(at: Instant, life: Duration, chance: u64) -> Self {
+    pub(super) fn from_ttl(at: Instant, ttl: Duration, random: u64) -> Self {
         let mut plan = Self::new(at);
-        plan.granted(at, life, chance);
+        plan.record_success(at, ttl, random);
         plan
     }
 
     /// Schedules a renewal no later than `at`, to check that the token or lease is still valid.
     pub(super) fn renew_by(&mut self, at: Instant) {
         let at = self.next.map_or(at, |next| next.at.min(at));
-        self.next = Some(Slot { from: at, at });
+        self.next = Some(RenewalWindow { from: at, at });
     }
 
     pub(super) fn ends_at(&self) -> Option<Instant> {
@@ -90,11 +90,11 @@ impl Plan {
     /// Returns what is due at `now`.
     pub(super) fn due(&self, now: Instant) -> Due {
         if self.ends_at.is_some_and(|end| end <= now) {
-            return Due::Ended;
+            return Due::Expired;
         }
         match self.next {
             Some(slot) if slot.at <= now => Due::Now,
-            Some(slot) if slot.from <= now => Due::Along(slot.at),
+            Some(slot) if slot.from <= now => Due::Soon(slot.at),
             Some(slot) => Due::Later(Some(slot.at)),
             None => Due::Later(self.ends_at),
         }
@@ -105,71 +105,76 @@ impl Plan {
     /// A shorter TTL than before means that the max TTL capped it. That is reported at once, while
     /// there is time to log in again. Renewal still continues, because an operator may only have
     /// lowered the TTL, in which case the next renewal grants the same again.
-    pub(super) fn granted(&mut self, sent: Instant, life: Duration, chance: u64) -> Answer {
-        let end = sent + life;
-        let room = Duration::from_millis(RENEWAL_END_MS);
+    pub(super) fn record_success(
+        &mut self,
+        sent: Instant,
+        ttl: Duration,
+        random: u64,
+    ) -> RenewalOutcome {
+        let end = sent + ttl;
+        let tolerance = Duration::from_millis(RENEWAL_END_MS);
         // TTLs are whole seconds, so a fixed expiry can appear to move by up to two seconds.
-        let moved = self.ends_at.is_none_or(|before| end > before + room);
-        let answer = match self.capped {
-            false if life >= self.granted => Answer::Renewed,
-            false => Answer::ReachedMax,
-            true if moved => Answer::Renewed,
-            true if self.failures > 0 => Answer::ReachedMax,
-            true => Answer::StillAtMax,
+        let moved = self.ends_at.is_none_or(|before| end > before + tolerance);
+        let outcome = match self.capped {
+            false if ttl >= self.granted_ttl => RenewalOutcome::Renewed,
+            false => RenewalOutcome::ReachedMax,
+            true if moved => RenewalOutcome::Renewed,
+            true if self.failures > 0 => RenewalOutcome::ReachedMax,
+            true => RenewalOutcome::StillAtMax,
         };
-        self.capped = answer != Answer::Renewed;
-        self.granted = life;
+        self.capped = outcome != RenewalOutcome::Renewed;
+        self.granted_ttl = ttl;
         self.ends_at = Some(end);
         self.failures = 0;
-        let is_over = life.is_zero() || (self.capped && life <= room);
-        self.next = (!is_over).then(|| {
-            let wait = wait(life);
-            Slot {
+        let is_last = ttl.is_zero() || (self.capped && ttl <= tolerance);
+        self.next = (!is_last).then(|| {
+            let wait = renewal_delay(ttl);
+            RenewalWindow {
                 from: sent + wait * 4 / 5,
-                at: sent + wait - jitter(wait / 10, chance),
+                at: sent + wait - jitter(wait / 10, random),
             }
         });
-        answer
+        outcome
     }
 
     /// Records a retryable failure. The backoff grows exponentially, and is capped in proportion to
     /// the remaining TTL.
-    pub(super) fn failed(&mut self, now: Instant, chance: u64) {
-        let most = Duration::from_millis(RENEWAL_RETRY_MS_MAX);
-        let cap = self.left(now).map_or(most, |left| {
-            (left / 8).clamp(Duration::from_millis(RENEWAL_RETRY_SOON_MS), most)
+    pub(super) fn record_failure(&mut self, now: Instant, random: u64) {
+        let max = Duration::from_millis(RENEWAL_RETRY_MS_MAX);
+        let cap = self.remaining(now).map_or(max, |remaining| {
+            (remaining / 8).clamp(Duration::from_millis(RENEWAL_RETRY_SOON_MS), max)
         });
         let wait = Duration::from_millis(RENEWAL_RETRY_FIRST_MS << self.failures.min(16)).min(cap);
         // Never sleep past the expiry.
         let end = self.ends_at.unwrap_or(now + wait);
-        let at = end.min(now + wait - jitter(wait / 2, chance));
+        let at = end.min(now + wait - jitter(wait / 2, random));
         self.failures = self.failures.saturating_add(1);
-        self.next = Some(Slot { from: at, at });
+        self.next = Some(RenewalWindow { from: at, at });
     }
 
     /// Stops renewing, and sets the expiry time if it is known.
-    pub(super) fn over(&mut self, ends_at: Option<Instant>) {
+    pub(super) fn stop_renewing(&mut self, ends_at: Option<Instant>) {
         self.ends_at = ends_at;
         self.next = None;
     }
 
     /// Returns the remaining TTL, if it is known and another renewal is scheduled.
-    pub(super) fn left_to_renew(&self, now: Instant) -> Option<Duration> {
-        self.next.and(self.left(now))
+    pub(super) fn remaining_if_renewable(&self, now: Instant) -> Option<Duration> {
+        self.next.and(self.remaining(now))
     }
 
     /// Returns the remaining TTL, if it is known.
-    pub(super) fn left(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn remaining(&self, now: Instant) -> Option<Duration> {
         let end = self.ends_at?;
         Some(end.saturating_duration_since(now))
     }
 }
 
 /// Returns the timeout of one attempt, which leaves time for retries within the remaining TTL.
-pub(super) fn try_limit(left: Option<Duration>) -> Duration {
-    let most = Duration::from_millis(RENEWAL_TRY_MS_MAX);
-    let least = Duration::from_millis(RENEWAL_TRY_MS_MIN);
-    left.map_or(most, |left| (left / 3).clamp(least, most))
+pub(super) fn attempt_timeout(remaining: Option<Duration>) -> Duration {
+    let max = Duration::from_millis(RENEWAL_TRY_MS_MAX);
+    let min = Duration::from_millis(RENEWAL_TRY_MS_MIN);
+    remaining.map_or(max, |remaining| (remaining / 3).clamp(min, max))
 }
 
 /// Returns the delay from the start of a TTL to its renewal.
@@ -177,14 +182,14 @@ pub(super) fn try_limit(left: Option<Duration>) -> Duration {
 /// The delay is two thirds of the TTL, as in Vault's `LifetimeWatcher` (`api/lifetime_watcher.go`).
 /// A short TTL is renewed earlier, to leave time for a failover, but not before one third, as in
 /// etcd's client (`client/v3/lease.go`).
-fn wait(life: Duration) -> Duration {
-    let room = Duration::from_millis(RENEWAL_ROOM_MS).min(life * 2 / 3);
-    life - room.max(life / 3)
+fn renewal_delay(ttl: Duration) -> Duration {
+    let margin = Duration::from_millis(RENEWAL_ROOM_MS).min(ttl * 2 / 3);
+    ttl - margin.max(ttl / 3)
 }
 
 /// Returns a random duration up to the given one, so that clients that started together do not
 /// renew together.
-fn jitter(most: Duration, chance: u64) -> Duration {
-    let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
-    Duration::from_nanos(chance % nanos.saturating_add(1).max(1))
+fn jitter(max: Duration, random: u64) -> Duration {
+    let nanos = u64::try_from(max.as_nanos()).unwrap_or(u64::MAX);
+    Duration::from_nanos(random % nanos.saturating_add(1).max(1))
 }

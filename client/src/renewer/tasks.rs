@@ -8,31 +8,31 @@ use tonic::Code;
 
 use super::{
     Renewable, RenewalEvent,
-    api::{Granted, RenewalApi},
-    board::{EXPIRED, RenewerState, Work, news, over},
-    plan::{Due, Plan, try_limit},
+    api::{RenewalApi, TokenGrant},
+    plan::{Due, RenewalPlan, attempt_timeout},
+    state::{EXPIRED, RenewerState, Work, not_renewable_event, renewal_event},
 };
 use crate::{
     error::{Error, INVALID_TOKEN},
-    retry::chance,
+    retry::random_u64,
 };
 
 /// Renews leases and named tokens until the task is aborted.
-pub(super) async fn leases<D: RenewalApi>(board: Arc<RenewerState>, mut api: D) {
+pub(super) async fn renew_leases<D: RenewalApi>(state: Arc<RenewerState>, mut api: D) {
     loop {
         let now = Instant::now();
-        match board.work(now) {
+        match state.next_work(now) {
             Work::Renew {
                 message,
-                asked,
-                left,
+                contents,
+                remaining,
             } => {
-                let answer = api.exchange(&message, try_limit(left)).await;
-                board.settle(now, &asked, answer);
+                let response = api.exchange(&message, attempt_timeout(remaining)).await;
+                state.apply_response(now, &contents, response);
             }
-            Work::Rest(None) => board.added.notified().await,
-            Work::Rest(Some(at)) => tokio::select! {
-                () = board.added.notified() => {}
+            Work::Sleep(None) => state.added.notified().await,
+            Work::Sleep(Some(at)) => tokio::select! {
+                () = state.added.notified() => {}
                 () = sleep_until(at) => {}
             },
         }
@@ -40,47 +40,50 @@ pub(super) async fn leases<D: RenewalApi>(board: Arc<RenewerState>, mut api: D) 
 }
 
 /// Renews the client's token until it is invalid or can no longer be renewed.
-pub(super) async fn token<D: RenewalApi>(
-    board: Arc<RenewerState>,
+pub(super) async fn renew_own_token<D: RenewalApi>(
+    state: Arc<RenewerState>,
     mut api: D,
     increment: Option<Duration>,
 ) {
-    let mut plan = Plan::new(Instant::now());
+    let mut plan = RenewalPlan::new(Instant::now());
     loop {
         let now = Instant::now();
         match plan.due(now) {
             Due::Now => {}
-            Due::Along(at) | Due::Later(Some(at)) => {
+            Due::Soon(at) | Due::Later(Some(at)) => {
                 sleep_until(at).await;
                 continue;
             }
             Due::Later(None) => return,
-            Due::Ended => return board.tell(Renewable::Token, gone(EXPIRED)),
+            Due::Expired => return state.emit(Renewable::Token, gone(EXPIRED)),
         }
-        let news = match api.token(increment, try_limit(plan.left(now))).await {
-            Ok(Granted { life: None, .. }) => {
-                plan.over(None);
+        let event = match api
+            .renew_token(increment, attempt_timeout(plan.remaining(now)))
+            .await
+        {
+            Ok(TokenGrant { ttl: None, .. }) => {
+                plan.stop_renewing(None);
                 Some(RenewalEvent::NotRenewable { ends_at: None })
             }
-            Ok(Granted {
-                life: Some(life),
+            Ok(TokenGrant {
+                ttl: Some(ttl),
                 warnings,
-            }) => news(plan.granted(now, life, chance()), &plan, warnings),
+            }) => renewal_event(plan.record_success(now, ttl, random_u64()), &plan, warnings),
             Err(error) if error.reason() == Some(INVALID_TOKEN) => {
-                return board.tell(Renewable::Token, gone(INVALID_TOKEN));
+                return state.emit(Renewable::Token, gone(INVALID_TOKEN));
             }
-            Err(error) => Some(refused(&mut plan, &mut api, now, error).await),
+            Err(error) => Some(handle_token_error(&mut plan, &mut api, now, error).await),
         };
-        if let Some(news) = news {
-            board.tell(Renewable::Token, news);
+        if let Some(event) = event {
+            state.emit(Renewable::Token, event);
         }
     }
 }
 
 /// Updates the plan after a failed token renewal that was sent at `now`, and returns the event to
 /// report.
-async fn refused<D: RenewalApi>(
-    plan: &mut Plan,
+async fn handle_token_error<D: RenewalApi>(
+    plan: &mut RenewalPlan,
     api: &mut D,
     now: Instant,
     error: Error,
@@ -90,23 +93,23 @@ async fn refused<D: RenewalApi>(
             let at_max = reason == "MAX_TTL_REACHED";
             let mut ends_at = plan.ends_at().filter(|_| at_max);
             if ends_at.is_none() {
-                match api.token_life(try_limit(None)).await {
-                    Ok(life) => ends_at = life.map(|life| now + life),
+                match api.token_ttl(attempt_timeout(None)).await {
+                    Ok(ttl) => ends_at = ttl.map(|ttl| now + ttl),
                     // Without permission to look itself up, the token is reported with no expiry
                     // time.
                     Err(error) if error.code() == Code::PermissionDenied => {}
                     Err(error) => return failing(plan, error),
                 }
             }
-            plan.over(ends_at);
-            over(at_max, ends_at)
+            plan.stop_renewing(ends_at);
+            not_renewable_event(at_max, ends_at)
         }
         _ => failing(plan, error),
     }
 }
 
-fn failing(plan: &mut Plan, error: Error) -> RenewalEvent {
-    plan.failed(Instant::now(), chance());
+fn failing(plan: &mut RenewalPlan, error: Error) -> RenewalEvent {
+    plan.record_failure(Instant::now(), random_u64());
     RenewalEvent::Failing {
         error,
         ends_at: plan.ends_at().map(Instant::into_std),

@@ -13,9 +13,9 @@ use tokio::time::{Instant, advance, sleep, timeout};
 
 use super::{
     Renewable, RenewalEvent, Renewer,
-    api::{Granted, RenewalApi},
-    board::{RenewerState, Terms},
-    plan::{Answer, Due, Plan, try_limit},
+    api::{RenewalApi, TokenGrant},
+    plan::{Due, RenewalOutcome, RenewalPlan, attempt_timeout},
+    state::{RenewalSettings, RenewerState},
     tasks,
 };
 use crate::{call::Client, error::Error, secret::Secret};
@@ -25,19 +25,19 @@ const SECOND: Duration = Duration::from_secs(1);
 /// A model of the server: leases by ID, and the token under the empty ID.
 #[derive(Default)]
 struct Model {
-    ends: BTreeMap<String, Life>,
+    leases: BTreeMap<String, ModelLease>,
     /// Whether all renewals time out.
     down: bool,
     /// The number of TTL lookups that will time out.
-    silences: usize,
+    lookup_timeouts: usize,
     /// The error reason with which renewals are rejected, if any.
-    refuses: Option<&'static str>,
+    reject_reason: Option<&'static str>,
     messages: usize,
     renewals: usize,
 }
 
 #[derive(Clone, Copy)]
-struct Life {
+struct ModelLease {
     ttl: Duration,
     end: Instant,
     max: Instant,
@@ -50,37 +50,41 @@ impl Server {
     fn grant(&self, id: &str, ttl: Duration, max: Duration) {
         let now = Instant::now();
         let (end, max) = (now + ttl, now + max);
-        let life = Life { ttl, end, max };
-        self.0.lock().unwrap().ends.insert(id.to_owned(), life);
+        let lease = ModelLease { ttl, end, max };
+        self.0.lock().unwrap().leases.insert(id.to_owned(), lease);
     }
 
-    fn lives(&self) -> usize {
+    fn valid_count(&self) -> usize {
         let now = Instant::now();
         let model = self.0.lock().unwrap();
-        model.ends.values().filter(|life| life.end > now).count()
+        model
+            .leases
+            .values()
+            .filter(|lease| lease.end > now)
+            .count()
     }
 }
 
 impl Model {
     fn renew(&mut self, id: &str) -> Result<Duration, &'static str> {
         let now = Instant::now();
-        let life = self.ends.get_mut(id).filter(|life| life.end > now);
-        let life = life.ok_or("LEASE_NOT_FOUND")?;
-        life.end = (now + life.ttl).min(life.max);
+        let lease = self.leases.get_mut(id).filter(|lease| lease.end > now);
+        let lease = lease.ok_or("LEASE_NOT_FOUND")?;
+        lease.end = (now + lease.ttl).min(lease.max);
         self.renewals += 1;
         // Like the server, round down to whole seconds.
-        Ok(Duration::from_secs((life.end - now).as_secs()))
+        Ok(Duration::from_secs((lease.end - now).as_secs()))
     }
 
     fn renew_all(&mut self, renewals: &[v1::LeaseRenewal]) -> Vec<v1::LeaseRenewed> {
         let results = renewals.iter().map(|renewal| {
-            let (life, reason) = match self.renew(&renewal.lease_id) {
-                Ok(life) => (prost_types::Duration::try_from(life).ok(), ""),
+            let (ttl, reason) = match self.renew(&renewal.lease_id) {
+                Ok(ttl) => (prost_types::Duration::try_from(ttl).ok(), ""),
                 Err(reason) => (None, reason),
             };
             v1::LeaseRenewed {
                 lease_id: renewal.lease_id.clone(),
-                lease_duration: life,
+                lease_duration: ttl,
                 reason: reason.to_owned(),
                 ..v1::LeaseRenewed::default()
             }
@@ -102,23 +106,23 @@ impl RenewalApi for Server {
         sleep(Duration::from_millis(5)).await;
         let mut model = self.0.lock().unwrap();
         model.messages += 1;
-        if let Some(reason) = model.refuses {
-            return Err(Error::of_reason(reason, "no"));
+        if let Some(reason) = model.reject_reason {
+            return Err(Error::from_reason(reason, "no"));
         }
         let results = model.renew_all(&message.renewals);
-        let tokens = message.tokens.iter().map(|part| {
-            let life = match part.leases_only {
+        let tokens = message.tokens.iter().map(|entry| {
+            let ttl = match entry.leases_only {
                 true => Ok(None),
-                false => model.renew(&part.token).map(Some),
+                false => model.renew(&entry.token).map(Some),
             };
-            let (life, reason) = match life {
-                Ok(life) => (life, ""),
+            let (ttl, reason) = match ttl {
+                Ok(ttl) => (ttl, ""),
                 Err(_) => (None, "INVALID_TOKEN"),
             };
             v1::TokenRenewed {
                 reason: reason.to_owned(),
-                lease_duration: life.and_then(|life| life.try_into().ok()),
-                results: model.renew_all(&part.renewals),
+                lease_duration: ttl.and_then(|ttl| ttl.try_into().ok()),
+                results: model.renew_all(&entry.renewals),
                 ..v1::TokenRenewed::default()
             }
         });
@@ -126,143 +130,178 @@ impl RenewalApi for Server {
         Ok(v1::KeepAliveResponse { results, tokens })
     }
 
-    async fn token(
+    async fn renew_token(
         &mut self,
         _increment: Option<Duration>,
         limit: Duration,
-    ) -> Result<Granted, Error> {
+    ) -> Result<TokenGrant, Error> {
         if self.0.lock().unwrap().down {
             sleep(limit).await;
             return Err(Error::deadline(limit, "a"));
         }
         let mut model = self.0.lock().unwrap();
-        if let Some(reason) = model.refuses {
-            return Err(Error::of_reason(reason, "no"));
+        if let Some(reason) = model.reject_reason {
+            return Err(Error::from_reason(reason, "no"));
         }
-        let life = model.renew("");
-        Ok(Granted {
-            life: Some(life.map_err(|_| Error::of_reason("INVALID_TOKEN", "no"))?),
+        let ttl = model.renew("");
+        Ok(TokenGrant {
+            ttl: Some(ttl.map_err(|_| Error::from_reason("INVALID_TOKEN", "no"))?),
             warnings: Vec::new(),
         })
     }
 
-    async fn token_life(&mut self, limit: Duration) -> Result<Option<Duration>, Error> {
+    async fn token_ttl(&mut self, limit: Duration) -> Result<Option<Duration>, Error> {
         let mut model = self.0.lock().unwrap();
-        if model.silences > 0 {
-            model.silences -= 1;
+        if model.lookup_timeouts > 0 {
+            model.lookup_timeouts -= 1;
             return Err(Error::deadline(limit, "a"));
         }
-        Ok(model.ends.get("").map(|life| life.end - Instant::now()))
+        Ok(model.leases.get("").map(|lease| lease.end - Instant::now()))
     }
 }
 
 /// Spawns the lease renewal task against `server`, and returns its shared state.
-fn keeping(server: &Server) -> (Arc<RenewerState>, tokio::task::JoinHandle<()>) {
-    let board = Arc::new(RenewerState::default());
-    let task = tokio::spawn(tasks::leases(Arc::clone(&board), server.clone()));
-    (board, task)
+fn spawn_lease_task(server: &Server) -> (Arc<RenewerState>, tokio::task::JoinHandle<()>) {
+    let state = Arc::new(RenewerState::default());
+    let task = tokio::spawn(tasks::renew_leases(Arc::clone(&state), server.clone()));
+    (state, task)
 }
 
-async fn next(board: &RenewerState) -> (Renewable, RenewalEvent) {
-    timeout(Duration::from_secs(86_400), board.next())
+async fn next(state: &RenewerState) -> (Renewable, RenewalEvent) {
+    timeout(Duration::from_secs(86_400), state.next())
         .await
         .unwrap()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_life_is_renewed_before_two_thirds_and_leaves_room_for_a_failover() {
+async fn renewal_is_due_before_two_thirds_of_the_ttl_with_time_for_failover() {
     for seconds in (1..120).chain([3_600, 2_764_800]) {
-        for chance in [0, 1, u64::MAX / 3, u64::MAX] {
-            let (now, life) = (Instant::now(), Duration::from_secs(seconds));
-            let mut plan = Plan::new(now);
+        for random in [0, 1, u64::MAX / 3, u64::MAX] {
+            let (now, ttl) = (Instant::now(), Duration::from_secs(seconds));
+            let mut plan = RenewalPlan::new(now);
             assert_eq!(plan.due(now), Due::Now);
-            assert_eq!(plan.granted(now, life, chance), Answer::Renewed);
+            assert_eq!(
+                plan.record_success(now, ttl, random),
+                RenewalOutcome::Renewed
+            );
             let Due::Later(Some(at)) = plan.due(now) else {
                 panic!("{seconds} s: {:?}", plan.due(now));
             };
             let wait = at - now;
-            let most = life * 2 / 3 + Duration::from_nanos(1);
-            assert!(wait <= most, "{seconds} s: after {wait:?}");
-            assert!(wait >= life / 4, "{seconds} s: after {wait:?}");
-            let room = life - wait;
+            let max = ttl * 2 / 3 + Duration::from_nanos(1);
+            assert!(wait <= max, "{seconds} s: after {wait:?}");
+            assert!(wait >= ttl / 4, "{seconds} s: after {wait:?}");
+            let margin = ttl - wait;
             assert!(
-                room >= Duration::from_secs(5).min(life * 2 / 3),
-                "{seconds} s: {room:?} left"
+                margin >= Duration::from_secs(5).min(ttl * 2 / 3),
+                "{seconds} s: {margin:?} left"
             );
             assert_eq!(plan.due(at), Due::Now);
             // Slightly earlier, the renewal may join a batch.
-            assert_eq!(plan.due(at - wait / 20), Due::Along(at));
-            assert_eq!(plan.due(now + life), Due::Ended);
+            assert_eq!(plan.due(at - wait / 20), Due::Soon(at));
+            assert_eq!(plan.due(now + ttl), Due::Expired);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_maximum_is_told_when_an_answer_gives_less_and_taken_back_when_the_end_moves() {
+async fn max_ttl_is_reported_when_the_ttl_shrinks_and_cleared_when_expiry_advances() {
     let now = Instant::now();
-    let mut plan = Plan::new(now);
+    let mut plan = RenewalPlan::new(now);
     let at = |seconds| now + Duration::from_secs(seconds);
-    let lives = Duration::from_secs;
-    assert_eq!(plan.granted(at(0), lives(60), 0), Answer::Renewed);
-    assert_eq!(plan.granted(at(40), lives(60), 0), Answer::Renewed);
-    assert_eq!(plan.granted(at(80), lives(40), 0), Answer::ReachedMax);
-    assert_eq!(plan.granted(at(107), lives(13), 0), Answer::StillAtMax);
+    let secs = Duration::from_secs;
+    assert_eq!(
+        plan.record_success(at(0), secs(60), 0),
+        RenewalOutcome::Renewed
+    );
+    assert_eq!(
+        plan.record_success(at(40), secs(60), 0),
+        RenewalOutcome::Renewed
+    );
+    assert_eq!(
+        plan.record_success(at(80), secs(40), 0),
+        RenewalOutcome::ReachedMax
+    );
+    assert_eq!(
+        plan.record_success(at(107), secs(13), 0),
+        RenewalOutcome::StillAtMax
+    );
     // The max TTL is reported again after a failure.
-    plan.failed(at(110), 0);
-    assert_eq!(plan.granted(at(111), lives(8), 0), Answer::ReachedMax);
-    assert_eq!(plan.granted(at(118), lives(1), 0), Answer::StillAtMax);
+    plan.record_failure(at(110), 0);
+    assert_eq!(
+        plan.record_success(at(111), secs(8), 0),
+        RenewalOutcome::ReachedMax
+    );
+    assert_eq!(
+        plan.record_success(at(118), secs(1), 0),
+        RenewalOutcome::StillAtMax
+    );
     // This close to the expiry, there is no further renewal.
     assert_eq!(plan.due(at(118)), Due::Later(Some(at(119))));
     // A lowered TTL looks like the max TTL for one renewal only.
-    let mut plan = Plan::new(now);
-    assert_eq!(plan.granted(at(0), lives(600), 0), Answer::Renewed);
-    assert_eq!(plan.granted(at(400), lives(60), 0), Answer::ReachedMax);
-    assert_eq!(plan.granted(at(440), lives(60), 0), Answer::Renewed);
-    assert_eq!(plan.granted(at(480), lives(60), 0), Answer::Renewed);
+    let mut plan = RenewalPlan::new(now);
+    assert_eq!(
+        plan.record_success(at(0), secs(600), 0),
+        RenewalOutcome::Renewed
+    );
+    assert_eq!(
+        plan.record_success(at(400), secs(60), 0),
+        RenewalOutcome::ReachedMax
+    );
+    assert_eq!(
+        plan.record_success(at(440), secs(60), 0),
+        RenewalOutcome::Renewed
+    );
+    assert_eq!(
+        plan.record_success(at(480), secs(60), 0),
+        RenewalOutcome::Renewed
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_are_tried_again_ever_later_and_never_past_the_end() {
-    for (life, most) in [(6, 40), (60, 40), (3_600, 140), (2_764_800, 190_000)] {
+async fn retries_back_off_and_stop_at_expiry() {
+    for (ttl, max) in [(6, 40), (60, 40), (3_600, 140), (2_764_800, 190_000)] {
         let now = Instant::now();
-        let mut plan = Plan::new(now);
-        plan.granted(now, Duration::from_secs(life), 7);
+        let mut plan = RenewalPlan::new(now);
+        plan.record_success(now, Duration::from_secs(ttl), 7);
         let end = plan.ends_at().unwrap();
         let (mut tries, mut at) = (0, now);
         loop {
             match plan.due(at) {
                 Due::Now => {
                     tries += 1;
-                    plan.failed(at, (u64::MAX / 7).wrapping_mul(tries));
+                    plan.record_failure(at, (u64::MAX / 7).wrapping_mul(tries));
                 }
-                Due::Later(Some(next)) | Due::Along(next) => {
+                Due::Later(Some(next)) | Due::Soon(next) => {
                     assert!(next > at && next <= end, "{next:?} after {at:?}, {end:?}");
                     at = next;
                 }
                 Due::Later(None) => panic!("no retry is scheduled"),
-                Due::Ended => break,
+                Due::Expired => break,
             }
         }
-        assert!(at == end && tries > 5 && tries < most, "{life} s: {tries}");
+        assert!(at == end && tries > 5 && tries < max, "{ttl} s: {tries}");
     }
-    assert_eq!(try_limit(None), Duration::from_secs(10));
-    assert_eq!(try_limit(Some(SECOND)), SECOND);
+    assert_eq!(attempt_timeout(None), Duration::from_secs(10));
+    assert_eq!(attempt_timeout(Some(SECOND)), SECOND);
 }
 
 #[tokio::test(start_paused = true)]
-async fn thousands_live_on_in_few_messages() {
+async fn thousands_of_leases_are_renewed_in_few_messages() {
     let server = Server::default();
-    let (board, _task) = keeping(&server);
+    let (state, _task) = spawn_lease_task(&server);
     for number in 0..2_000 {
         let id = format!("{number:04}");
         // Vary the TTLs and start times.
         server.grant(&id, Duration::from_secs(20 + number % 20), 86_400 * SECOND);
-        board.keep(id, None, Terms::now(None)).unwrap();
+        state
+            .add_lease(id, None, RenewalSettings::immediate(None))
+            .unwrap();
         advance(Duration::from_millis(1)).await;
     }
     for _ in 0..600 {
         sleep(SECOND).await;
-        assert_eq!(server.lives(), 2_000);
+        assert_eq!(server.valid_count(), 2_000);
     }
     let (messages, renewals) = {
         let model = server.0.lock().unwrap();
@@ -275,21 +314,23 @@ async fn thousands_live_on_in_few_messages() {
         "{renewals} renewals in {messages} messages"
     );
     // Only the latest unread event of each lease is kept.
-    let mut told = 0;
-    while let Ok((_, news)) = timeout(Duration::ZERO, board.next()).await {
-        assert!(matches!(news, RenewalEvent::Renewed { .. }), "{news:?}");
-        told += 1;
+    let mut event_count = 0;
+    while let Ok((_, event)) = timeout(Duration::ZERO, state.next()).await {
+        assert!(matches!(event, RenewalEvent::Renewed { .. }), "{event:?}");
+        event_count += 1;
     }
-    assert_eq!(told, 2_000);
+    assert_eq!(event_count, 2_000);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_is_told_and_outlived() {
+async fn lease_survives_short_outages_and_expires_in_a_long_one() {
     let server = Server::default();
-    let (board, _task) = keeping(&server);
+    let (state, _task) = spawn_lease_task(&server);
     server.grant("a", 9 * SECOND, 86_400 * SECOND);
-    board.keep("a".into(), None, Terms::now(None)).unwrap();
-    assert!(matches!(next(&board).await.1, RenewalEvent::Renewed { .. }));
+    state
+        .add_lease("a".into(), None, RenewalSettings::immediate(None))
+        .unwrap();
+    assert!(matches!(next(&state).await.1, RenewalEvent::Renewed { .. }));
     // Start the outage at various points in the TTL.
     for wait in 0..40 {
         sleep(Duration::from_millis(100 * wait)).await;
@@ -297,66 +338,68 @@ async fn an_outage_is_told_and_outlived() {
         sleep(Duration::from_millis(3_000)).await;
         server.0.lock().unwrap().down = false;
         sleep(4 * SECOND).await;
-        assert_eq!(server.lives(), 1, "round {wait}");
-        let (_, news) = next(&board).await;
+        assert_eq!(server.valid_count(), 1, "round {wait}");
+        let (_, event) = next(&state).await;
         assert!(
-            matches!(news, RenewalEvent::Renewed { .. }),
-            "{wait}: {news:?}"
+            matches!(event, RenewalEvent::Renewed { .. }),
+            "{wait}: {event:?}"
         );
     }
     server.0.lock().unwrap().down = true;
-    let began = Instant::now();
-    let (_, news) = next(&board).await;
-    let RenewalEvent::Failing { ends_at, .. } = news else {
-        panic!("{news:?}");
+    let start = Instant::now();
+    let (_, event) = next(&state).await;
+    let RenewalEvent::Failing { ends_at, .. } = event else {
+        panic!("{event:?}");
     };
     let end = loop {
-        match next(&board).await {
+        match next(&state).await {
             (_, RenewalEvent::Failing { .. }) => {}
             (_, RenewalEvent::Gone { reason }) => {
                 assert_eq!(reason, "EXPIRED");
                 break Instant::now();
             }
-            news => panic!("{news:?}"),
+            event => panic!("{event:?}"),
         }
     };
     let late = end.into_std() - ends_at.unwrap();
-    assert!(late <= SECOND && end - began < 10 * SECOND, "{late:?}");
+    assert!(late <= SECOND && end - start < 10 * SECOND, "{late:?}");
     assert!(end.into_std() >= ends_at.unwrap());
     // The lease expires on the server at the same time or slightly later.
     sleep(Duration::from_millis(10)).await;
-    assert_eq!((server.lives(), board.leases()), (0, 0));
+    assert_eq!((server.valid_count(), state.lease_count()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_gone_is_told_once_and_kept_no_longer() {
+async fn invalid_lease_is_reported_once_and_removed() {
     let server = Server::default();
-    let (board, _task) = keeping(&server);
+    let (state, _task) = spawn_lease_task(&server);
     for id in ["a", "b", "c"] {
         server.grant(id, 30 * SECOND, 86_400 * SECOND);
-        board.keep(id.into(), None, Terms::now(None)).unwrap();
+        state
+            .add_lease(id.into(), None, RenewalSettings::immediate(None))
+            .unwrap();
     }
-    board
-        .keep("never-was".into(), None, Terms::now(None))
+    state
+        .add_lease("never-was".into(), None, RenewalSettings::immediate(None))
         .unwrap();
     sleep(SECOND).await;
-    let mut told = BTreeMap::new();
+    let mut events = BTreeMap::new();
     for _ in 0..4 {
-        let (kept, news) = next(&board).await;
-        told.insert(kept, news);
+        let (key, event) = next(&state).await;
+        events.insert(key, event);
     }
-    let RenewalEvent::Gone { reason } = &told[&Renewable::Lease("never-was".into())] else {
-        panic!("{told:?}");
+    let RenewalEvent::Gone { reason } = &events[&Renewable::Lease("never-was".into())] else {
+        panic!("{events:?}");
     };
     assert_eq!(reason, "LEASE_NOT_FOUND");
     // Another client revokes the lease.
-    server.0.lock().unwrap().ends.remove("b");
-    board.forget(&Renewable::Lease("c".into()));
+    server.0.lock().unwrap().leases.remove("b");
+    state.forget(&Renewable::Lease("c".into()));
     let gone = loop {
-        match next(&board).await {
-            (kept, RenewalEvent::Gone { reason }) => break (kept, reason),
+        match next(&state).await {
+            (key, RenewalEvent::Gone { reason }) => break (key, reason),
             (_, RenewalEvent::Renewed { .. }) => {}
-            news => panic!("{news:?}"),
+            event => panic!("{event:?}"),
         }
     };
     let b = (
@@ -364,90 +407,102 @@ async fn what_is_gone_is_told_once_and_kept_no_longer() {
         "LEASE_NOT_FOUND".to_owned(),
     );
     assert_eq!(gone, b);
-    assert_eq!(board.leases(), 1);
+    assert_eq!(state.lease_count(), 1);
     // An invalid token removes all its leases, and no more messages are sent.
-    server.0.lock().unwrap().refuses = Some("INVALID_TOKEN");
-    board.keep("d".into(), None, Terms::now(None)).unwrap();
+    server.0.lock().unwrap().reject_reason = Some("INVALID_TOKEN");
+    state
+        .add_lease("d".into(), None, RenewalSettings::immediate(None))
+        .unwrap();
     sleep(60 * SECOND).await;
-    assert_eq!(board.leases(), 0);
+    assert_eq!(state.lease_count(), 0);
     let messages = server.0.lock().unwrap().messages;
     sleep(600 * SECOND).await;
     assert_eq!(server.0.lock().unwrap().messages, messages);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_is_renewed_up_to_its_maximum_and_told_when_it_ends() {
+async fn token_is_renewed_to_its_max_ttl_and_then_reported_expired() {
     let server = Server::default();
     server.grant("", 30 * SECOND, 100 * SECOND);
-    let (began, board) = (Instant::now(), Arc::new(RenewerState::default()));
-    let task = tokio::spawn(tasks::token(Arc::clone(&board), server.clone(), None));
+    let (start, state) = (Instant::now(), Arc::new(RenewerState::default()));
+    let task = tokio::spawn(tasks::renew_own_token(
+        Arc::clone(&state),
+        server.clone(),
+        None,
+    ));
     let mut renewed = 0;
     let ends_at = loop {
-        match next(&board).await {
+        match next(&state).await {
             (Renewable::Token, RenewalEvent::Renewed { .. }) => renewed += 1,
             (Renewable::Token, RenewalEvent::ReachedMax { ends_at }) => break ends_at,
-            news => panic!("{news:?}"),
+            event => panic!("{event:?}"),
         }
     };
     // The last full 30 s TTL is granted within the first 70 s.
     assert!(renewed >= 4, "{renewed}");
-    let told = Instant::now() - began;
-    assert!(told > 70 * SECOND && told < 91 * SECOND, "{told:?}");
-    let far = ends_at.duration_since(began.into_std());
-    assert!(far > 98 * SECOND && far <= 100 * SECOND, "{far:?}");
-    let (_, news) = next(&board).await;
-    assert!(matches!(&news, RenewalEvent::Gone { reason } if reason == "EXPIRED"));
-    let end = Instant::now() - began;
+    let reported_after = Instant::now() - start;
+    assert!(
+        reported_after > 70 * SECOND && reported_after < 91 * SECOND,
+        "{reported_after:?}"
+    );
+    let expires_after = ends_at.duration_since(start.into_std());
+    assert!(
+        expires_after > 98 * SECOND && expires_after <= 100 * SECOND,
+        "{expires_after:?}"
+    );
+    let (_, event) = next(&state).await;
+    assert!(matches!(&event, RenewalEvent::Gone { reason } if reason == "EXPIRED"));
+    let end = Instant::now() - start;
     assert!(end > 98 * SECOND && end <= 101 * SECOND, "{end:?}");
     task.await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_that_cant_be_renewed_says_so() {
-    for (life, reason) in [
+async fn non_renewable_token_is_reported() {
+    for (ttl, reason) in [
         (None, "NOT_RENEWABLE"),
         (Some(40), "BATCH_TOKEN"),
         // The token was issued before the max TTL was lowered.
         (Some(40), "MAX_TTL_REACHED"),
     ] {
         let server = Server::default();
-        server.0.lock().unwrap().refuses = Some(reason);
-        if let Some(life) = life {
-            server.grant("", life * SECOND, life * SECOND);
+        server.0.lock().unwrap().reject_reason = Some(reason);
+        if let Some(ttl) = ttl {
+            server.grant("", ttl * SECOND, ttl * SECOND);
         }
-        let (began, board) = (Instant::now(), Arc::new(RenewerState::default()));
-        let task = tokio::spawn(tasks::token(Arc::clone(&board), server, None));
-        let (_, news) = next(&board).await;
-        let ends_at = match news {
+        let (start, state) = (Instant::now(), Arc::new(RenewerState::default()));
+        let task = tokio::spawn(tasks::renew_own_token(Arc::clone(&state), server, None));
+        let (_, event) = next(&state).await;
+        let ends_at = match event {
             RenewalEvent::NotRenewable { ends_at } => ends_at,
             RenewalEvent::ReachedMax { ends_at } if reason == "MAX_TTL_REACHED" => Some(ends_at),
-            news => panic!("{news:?}"),
+            event => panic!("{event:?}"),
         };
-        let left = ends_at.map(|end| end.duration_since(began.into_std()));
-        assert_eq!(left, life.map(|life| life * SECOND));
-        if life.is_some() {
-            let (_, news) = next(&board).await;
-            assert!(matches!(news, RenewalEvent::Gone { .. }), "{news:?}");
+        let remaining = ends_at.map(|end| end.duration_since(start.into_std()));
+        assert_eq!(remaining, ttl.map(|ttl| ttl * SECOND));
+        if ttl.is_some() {
+            let (_, event) = next(&state).await;
+            assert!(matches!(event, RenewalEvent::Gone { .. }), "{event:?}");
         }
         task.await.unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_life_that_nobody_tells_is_asked_for_again() {
+async fn failed_ttl_lookup_is_retried() {
     let server = Server::default();
     server.grant("", 40 * SECOND, 40 * SECOND);
     {
         let mut model = server.0.lock().unwrap();
-        (model.refuses, model.silences) = (Some("BATCH_TOKEN"), 1);
+        (model.reject_reason, model.lookup_timeouts) = (Some("BATCH_TOKEN"), 1);
     }
-    let board = Arc::new(RenewerState::default());
-    let _task = tokio::spawn(tasks::token(Arc::clone(&board), server, None));
-    let (_, news) = next(&board).await;
-    assert!(matches!(news, RenewalEvent::Failing { .. }), "{news:?}");
-    let (_, news) = next(&board).await;
-    let has_end = matches!(news, RenewalEvent::NotRenewable { ends_at: Some(_) });
-    assert!(has_end, "{news:?}");
+    let state = Arc::new(RenewerState::default());
+    let _task = tokio::spawn(tasks::renew_own_token(Arc::clone(&state), server, None));
+    let (_, event) = next(&state).await;
+    assert!(matches!(event, RenewalEvent::Failing { .. }), "{event:?}");
+    let (_, event) = next(&state).await;
+    let has_end = matches!(event, RenewalEvent::NotRenewable { ends_at: Some(_) });
+    assert!(has_end, "{event:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -459,17 +514,17 @@ async fn a_dropped_renewer_leaves_no_task() {
         .unwrap();
     let renewer: Renewer = client.renewer().and_token(None);
     renewer.add_lease("a/lease", None).unwrap();
-    let shown = format!("{renewer:?}");
+    let output = format!("{renewer:?}");
     assert!(
-        !shown.contains("canary") && shown.contains("leases: 1"),
-        "{shown}"
+        !output.contains("canary") && output.contains("leases: 1"),
+        "{output}"
     );
-    let board = Arc::downgrade(&renewer.board);
+    let state = Arc::downgrade(&renewer.state);
     tokio::task::yield_now().await;
-    assert!(board.strong_count() > 1);
+    assert!(state.strong_count() > 1);
     drop(renewer);
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(board.strong_count(), 0);
+    assert_eq!(state.strong_count(), 0);
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all, try_join_all};
 use tenure_proto::v1;
 
-use super::api::life;
+use super::api::to_std_duration;
 use crate::{
     call::Client,
     error::{Error, INVALID_TOKEN},
@@ -29,11 +29,12 @@ pub(super) async fn exchange(
     let own = message
         .renewals
         .iter()
-        .map(|renewal| lease(client, renewal));
-    let tokens = message
-        .tokens
-        .iter()
-        .map(|part| async move { named(client, part).await.unwrap_or_else(|_| ended(part)) });
+        .map(|renewal| renew_lease(client, renewal));
+    let tokens = message.tokens.iter().map(|entry| async move {
+        renew_named_token(client, entry)
+            .await
+            .unwrap_or_else(|_| invalid_token_result(entry))
+    });
     let (results, tokens) = join(try_join_all(own), join_all(tokens)).await;
     Ok(v1::KeepAliveResponse {
         results: results?,
@@ -42,58 +43,70 @@ pub(super) async fn exchange(
 }
 
 /// Returns the result for an invalid token.
-pub(super) fn ended(part: &v1::TokenRenewal) -> v1::TokenRenewed {
+pub(super) fn invalid_token_result(entry: &v1::TokenRenewal) -> v1::TokenRenewed {
     v1::TokenRenewed {
         reason: INVALID_TOKEN.to_owned(),
-        results: vec![v1::LeaseRenewed::default(); part.renewals.len()],
+        results: vec![v1::LeaseRenewed::default(); entry.renewals.len()],
         ..v1::TokenRenewed::default()
     }
 }
 
 /// Renews another token and its leases. Fails only if the token is invalid.
-async fn named(client: &Client, part: &v1::TokenRenewal) -> Result<v1::TokenRenewed, Error> {
-    let client = &client.with_token(Secret::new(part.token.as_str()))?;
-    let leases = part.renewals.iter().map(|renewal| lease(client, renewal));
-    let (answer, results) = join(token(client, part), try_join_all(leases)).await;
+async fn renew_named_token(
+    client: &Client,
+    entry: &v1::TokenRenewal,
+) -> Result<v1::TokenRenewed, Error> {
+    let client = &client.with_token(Secret::new(entry.token.as_str()))?;
+    let leases = entry
+        .renewals
+        .iter()
+        .map(|renewal| renew_lease(client, renewal));
+    let (response, results) = join(renew_token(client, entry), try_join_all(leases)).await;
     Ok(v1::TokenRenewed {
         results: results?,
-        ..answer?
+        ..response?
     })
 }
 
-async fn token(client: &Client, part: &v1::TokenRenewal) -> Result<v1::TokenRenewed, Error> {
-    let mut answer = v1::TokenRenewed::default();
-    if !part.leases_only {
-        match client.renew_self(part.increment.map(life)).await {
+async fn renew_token(client: &Client, entry: &v1::TokenRenewal) -> Result<v1::TokenRenewed, Error> {
+    let mut response = v1::TokenRenewed::default();
+    if !entry.leases_only {
+        match client
+            .renew_self(entry.increment.map(to_std_duration))
+            .await
+        {
             Ok(auth) => {
-                (answer.lease_duration, answer.warnings) = (auth.lease_duration, auth.warnings)
+                (response.lease_duration, response.warnings) = (auth.lease_duration, auth.warnings)
             }
-            Err(error) => (answer.reason, answer.message) = refusal(error)?,
+            Err(error) => (response.reason, response.message) = reason_and_message(error)?,
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
-async fn lease(client: &Client, renewal: &v1::LeaseRenewal) -> Result<v1::LeaseRenewed, Error> {
+async fn renew_lease(
+    client: &Client,
+    renewal: &v1::LeaseRenewal,
+) -> Result<v1::LeaseRenewed, Error> {
     let mut result = v1::LeaseRenewed {
         lease_id: renewal.lease_id.clone(),
         ..v1::LeaseRenewed::default()
     };
     match client
-        .renew_lease(&renewal.lease_id, renewal.increment.map(life))
+        .renew_lease(&renewal.lease_id, renewal.increment.map(to_std_duration))
         .await
     {
         Ok(lease) => {
             (result.lease_duration, result.warnings) = (lease.lease_duration, lease.warnings)
         }
-        Err(error) => (result.reason, result.message) = refusal(error)?,
+        Err(error) => (result.reason, result.message) = reason_and_message(error)?,
     }
     Ok(result)
 }
 
 /// Returns the reason and message of an error that concerns one renewal. An invalid token concerns
 /// all of them, and stays an error.
-fn refusal(error: Error) -> Result<(String, String), Error> {
+fn reason_and_message(error: Error) -> Result<(String, String), Error> {
     match error.reason().unwrap_or("UNAVAILABLE") {
         INVALID_TOKEN => Err(error),
         reason => Ok((reason.to_owned(), error.message().to_owned())),

@@ -25,7 +25,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// The fake server's root token.
 pub const ROOT: &str = "hvs.fake-root-canary";
 /// The login credentials that the fake server accepts.
-pub const PROOF: &str = r#"{"password":"canary = 1"}"#;
+pub const CREDENTIALS: &str = r#"{"password":"canary = 1"}"#;
 /// The key share that unseals the fake server.
 pub const SHARE: [u8; 33] = [7; 33];
 
@@ -96,20 +96,20 @@ pub struct State {
     pub initialized: bool,
     pub sealed: bool,
     pub progress: u32,
-    made: u32,
+    issued: u32,
 }
 
 #[derive(Clone, Default)]
 pub struct Fake(Arc<Mutex<State>>);
 
 /// A running fake server, which stops when it is dropped.
-pub struct Running {
+pub struct RunningFake {
     pub address: SocketAddr,
     pub fake: Fake,
     task: Option<JoinHandle<()>>,
 }
 
-impl Running {
+impl RunningFake {
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
@@ -123,7 +123,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningFake {
     fn drop(&mut self) {
         if let Some(task) = &self.task {
             task.abort();
@@ -132,7 +132,7 @@ impl Drop for Running {
 }
 
 /// Returns an error status with Tenure's error details.
-pub fn refusal(code: Code, reason: &str, applied: Option<&str>) -> Status {
+pub fn error_status(code: Code, reason: &str, applied: Option<&str>) -> Status {
     let metadata: HashMap<String, String> = applied
         .map(|value| ("applied".to_owned(), value.to_owned()))
         .into_iter()
@@ -165,17 +165,17 @@ impl Fake {
     }
 
     /// Serves without TLS on a free loopback port.
-    pub async fn serve(&self) -> Running {
+    pub async fn serve(&self) -> RunningFake {
         self.serve_with(None).await
     }
 
     /// Serves with TLS.
-    pub async fn serve_tls(&self, cert_pem: &str, key_pem: &str) -> Running {
+    pub async fn serve_tls(&self, cert_pem: &str, key_pem: &str) -> RunningFake {
         self.serve_with(Some(Identity::from_pem(cert_pem, key_pem)))
             .await
     }
 
-    async fn serve_with(&self, identity: Option<Identity>) -> Running {
+    async fn serve_with(&self, identity: Option<Identity>) -> RunningFake {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (health, health_service) = tonic_health::server::health_reporter();
@@ -200,7 +200,7 @@ impl Fake {
                 .serve_with_incoming(TcpListenerStream::new(listener))
                 .await;
         });
-        Running {
+        RunningFake {
             address,
             fake: self.clone(),
             task: Some(task),
@@ -208,7 +208,7 @@ impl Fake {
     }
 
     /// Records the call and runs the next scripted step.
-    async fn enter(&self, name: &str) -> Result<(), Status> {
+    async fn begin_call(&self, name: &str) -> Result<(), Status> {
         let step = {
             let mut state = self.state();
             state.calls.push(name.to_owned());
@@ -225,7 +225,7 @@ impl Fake {
     }
 
     fn caller<T>(&self, request: &Request<T>) -> Result<String, Status> {
-        let denied = || refusal(Code::Unauthenticated, "INVALID_TOKEN", Some("no"));
+        let denied = || error_status(Code::Unauthenticated, "INVALID_TOKEN", Some("no"));
         let token = request
             .metadata()
             .get("authorization")
@@ -241,7 +241,7 @@ impl Fake {
 
     fn find(&self, token: &str) -> Result<v1::TokenInfo, Status> {
         let found = self.state().tokens.get(token).cloned();
-        found.ok_or_else(|| refusal(Code::NotFound, "TOKEN_NOT_FOUND", Some("no")))
+        found.ok_or_else(|| error_status(Code::NotFound, "TOKEN_NOT_FOUND", Some("no")))
     }
 
     fn by_accessor(&self, accessor: &str) -> Result<v1::TokenInfo, Status> {
@@ -252,7 +252,7 @@ impl Fake {
             .find(|token| token.accessor == accessor);
         let mut token = found
             .cloned()
-            .ok_or_else(|| refusal(Code::NotFound, "ACCESSOR_NOT_FOUND", Some("no")))?;
+            .ok_or_else(|| error_status(Code::NotFound, "ACCESSOR_NOT_FOUND", Some("no")))?;
         token.id.clear();
         Ok(token)
     }
@@ -351,17 +351,17 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::CreateTokenRequest>,
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
-        self.enter("create_token").await?;
+        self.begin_call("create_token").await?;
         self.caller(&request)?;
         let request = request.into_inner();
         let mut state = self.state();
-        state.made += 1;
+        state.issued += 1;
         let token = v1::TokenInfo {
             id: request
                 .id
                 .clone()
-                .unwrap_or_else(|| format!("hvs.fake-canary-{}", state.made)),
-            accessor: format!("accessor-{}", state.made),
+                .unwrap_or_else(|| format!("hvs.fake-canary-{}", state.issued)),
+            accessor: format!("accessor-{}", state.issued),
             r#type: v1::TokenType::Service as i32,
             policies: request.policies.clone(),
             path: "auth/token/create".into(),
@@ -389,7 +389,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::LookupTokenRequest>,
     ) -> Result<Response<v1::LookupTokenResponse>, Status> {
-        self.enter("lookup_token").await?;
+        self.begin_call("lookup_token").await?;
         self.caller(&request)?;
         let token = Some(self.find(&request.get_ref().token)?);
         Ok(Response::new(v1::LookupTokenResponse { token }))
@@ -399,20 +399,20 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::LookupSelfRequest>,
     ) -> Result<Response<v1::LookupSelfResponse>, Status> {
-        self.enter("lookup_self").await?;
+        self.begin_call("lookup_self").await?;
         let token = Some(self.find(&self.caller(&request)?)?);
-        let mut answer = Response::new(v1::LookupSelfResponse { token });
-        answer
+        let mut response = Response::new(v1::LookupSelfResponse { token });
+        response
             .metadata_mut()
             .insert("x-request-id", "a-request-id".parse().unwrap());
-        Ok(answer)
+        Ok(response)
     }
 
     async fn lookup_accessor(
         &self,
         request: Request<v1::LookupAccessorRequest>,
     ) -> Result<Response<v1::LookupAccessorResponse>, Status> {
-        self.enter("lookup_accessor").await?;
+        self.begin_call("lookup_accessor").await?;
         self.caller(&request)?;
         let token = Some(self.by_accessor(&request.get_ref().accessor)?);
         Ok(Response::new(v1::LookupAccessorResponse { token }))
@@ -422,7 +422,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::RenewTokenRequest>,
     ) -> Result<Response<v1::RenewTokenResponse>, Status> {
-        self.enter("renew_token").await?;
+        self.begin_call("renew_token").await?;
         self.caller(&request)?;
         let request = request.into_inner();
         let token = self.find(&request.token)?;
@@ -434,7 +434,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::RenewSelfRequest>,
     ) -> Result<Response<v1::RenewSelfResponse>, Status> {
-        self.enter("renew_self").await?;
+        self.begin_call("renew_self").await?;
         let token = self.find(&self.caller(&request)?)?;
         let auth = Some(self.renewed(&token, request.get_ref().increment));
         Ok(Response::new(v1::RenewSelfResponse { auth }))
@@ -444,7 +444,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::RenewAccessorRequest>,
     ) -> Result<Response<v1::RenewAccessorResponse>, Status> {
-        self.enter("renew_accessor").await?;
+        self.begin_call("renew_accessor").await?;
         self.caller(&request)?;
         let request = request.into_inner();
         let token = self.by_accessor(&request.accessor)?;
@@ -456,7 +456,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::RevokeTokenRequest>,
     ) -> Result<Response<v1::RevokeTokenResponse>, Status> {
-        self.enter("revoke_token").await?;
+        self.begin_call("revoke_token").await?;
         self.caller(&request)?;
         self.state().tokens.remove(&request.get_ref().token);
         Ok(Response::new(v1::RevokeTokenResponse::default()))
@@ -466,7 +466,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::RevokeSelfRequest>,
     ) -> Result<Response<v1::RevokeSelfResponse>, Status> {
-        self.enter("revoke_self").await?;
+        self.begin_call("revoke_self").await?;
         let token = self.caller(&request)?;
         self.state().tokens.remove(&token);
         Ok(Response::new(v1::RevokeSelfResponse::default()))
@@ -476,7 +476,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::RevokeOrphanRequest>,
     ) -> Result<Response<v1::RevokeOrphanResponse>, Status> {
-        self.enter("revoke_orphan").await?;
+        self.begin_call("revoke_orphan").await?;
         self.caller(&request)?;
         self.state().tokens.remove(&request.get_ref().token);
         Ok(Response::new(v1::RevokeOrphanResponse::default()))
@@ -486,7 +486,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::RevokeAccessorRequest>,
     ) -> Result<Response<v1::RevokeAccessorResponse>, Status> {
-        self.enter("revoke_accessor").await?;
+        self.begin_call("revoke_accessor").await?;
         self.caller(&request)?;
         let accessor = &request.get_ref().accessor;
         let mut state = self.state();
@@ -504,7 +504,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::ListAccessorsRequest>,
     ) -> Result<Response<v1::ListAccessorsResponse>, Status> {
-        self.enter("list_accessors").await?;
+        self.begin_call("list_accessors").await?;
         self.caller(&request)?;
         let state = self.state();
         let tokens = state.tokens.values().map(|token| v1::TokenSummary {
@@ -522,7 +522,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::WriteTokenRoleRequest>,
     ) -> Result<Response<v1::WriteTokenRoleResponse>, Status> {
-        self.enter("write_token_role").await?;
+        self.begin_call("write_token_role").await?;
         self.caller(&request)?;
         self.state().last_role = Some(request.into_inner());
         Ok(Response::new(v1::WriteTokenRoleResponse {}))
@@ -532,7 +532,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::ReadTokenRoleRequest>,
     ) -> Result<Response<v1::ReadTokenRoleResponse>, Status> {
-        self.enter("read_token_role").await?;
+        self.begin_call("read_token_role").await?;
         self.caller(&request)?;
         let name = request.into_inner().name;
         let role = Some(v1::TokenRole {
@@ -546,7 +546,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::DeleteTokenRoleRequest>,
     ) -> Result<Response<v1::DeleteTokenRoleResponse>, Status> {
-        self.enter("delete_token_role").await?;
+        self.begin_call("delete_token_role").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::DeleteTokenRoleResponse::default()))
     }
@@ -555,7 +555,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::ListTokenRolesRequest>,
     ) -> Result<Response<v1::ListTokenRolesResponse>, Status> {
-        self.enter("list_token_roles").await?;
+        self.begin_call("list_token_roles").await?;
         self.caller(&request)?;
         let (names, next_page_token) = match request.get_ref().page_token.as_str() {
             "" => (vec!["b".to_owned()], "next".to_owned()),
@@ -571,7 +571,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::TuneTokensRequest>,
     ) -> Result<Response<v1::TuneTokensResponse>, Status> {
-        self.enter("tune_tokens").await?;
+        self.begin_call("tune_tokens").await?;
         self.caller(&request)?;
         self.state().last_tuning = Some(request.into_inner());
         Ok(Response::new(v1::TuneTokensResponse {}))
@@ -581,7 +581,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::GetTokenTuningRequest>,
     ) -> Result<Response<v1::GetTokenTuningResponse>, Status> {
-        self.enter("get_token_tuning").await?;
+        self.begin_call("get_token_tuning").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::GetTokenTuningResponse::default()))
     }
@@ -590,7 +590,7 @@ impl v1::token_service_server::TokenService for Fake {
         &self,
         request: Request<v1::TidyTokensRequest>,
     ) -> Result<Response<v1::TidyTokensResponse>, Status> {
-        self.enter("tidy_tokens").await?;
+        self.begin_call("tidy_tokens").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::TidyTokensResponse::default()))
     }
@@ -602,14 +602,14 @@ impl v1::auth_service_server::AuthService for Fake {
         &self,
         request: Request<v1::LoginRequest>,
     ) -> Result<Response<v1::LoginResponse>, Status> {
-        self.enter("login").await?;
+        self.begin_call("login").await?;
         let has_token = request.metadata().contains_key("authorization");
         let request = request.into_inner();
         let mut state = self.state();
-        let is_right = request.data == PROOF.as_bytes();
+        let is_valid = request.data == CREDENTIALS.as_bytes();
         state.last_login = Some((request, has_token));
-        if !is_right {
-            return Err(refusal(
+        if !is_valid {
+            return Err(error_status(
                 Code::InvalidArgument,
                 "INVALID_ARGUMENT",
                 Some("no"),
@@ -653,11 +653,11 @@ impl v1::seal_service_server::SealService for Fake {
         &self,
         request: Request<v1::InitRequest>,
     ) -> Result<Response<v1::InitResponse>, Status> {
-        self.enter("init").await?;
+        self.begin_call("init").await?;
         let request = request.into_inner();
         let mut state = self.state();
         if state.initialized {
-            return Err(refusal(
+            return Err(error_status(
                 Code::FailedPrecondition,
                 "ALREADY_INITIALIZED",
                 Some("no"),
@@ -676,7 +676,7 @@ impl v1::seal_service_server::SealService for Fake {
         &self,
         _request: Request<v1::GetSealStatusRequest>,
     ) -> Result<Response<v1::GetSealStatusResponse>, Status> {
-        self.enter("get_seal_status").await?;
+        self.begin_call("get_seal_status").await?;
         let status = Some(self.seal_status());
         Ok(Response::new(v1::GetSealStatusResponse { status }))
     }
@@ -685,7 +685,7 @@ impl v1::seal_service_server::SealService for Fake {
         &self,
         request: Request<v1::UnsealRequest>,
     ) -> Result<Response<v1::UnsealResponse>, Status> {
-        self.enter("unseal").await?;
+        self.begin_call("unseal").await?;
         let request = request.into_inner();
         {
             let mut state = self.state();
@@ -698,7 +698,7 @@ impl v1::seal_service_server::SealService for Fake {
                     state.sealed = false;
                 }
             } else {
-                return Err(refusal(Code::InvalidArgument, "BAD_SHARE", Some("no")));
+                return Err(error_status(Code::InvalidArgument, "BAD_SHARE", Some("no")));
             }
         }
         let status = Some(self.seal_status());
@@ -709,7 +709,7 @@ impl v1::seal_service_server::SealService for Fake {
         &self,
         request: Request<v1::SealRequest>,
     ) -> Result<Response<v1::SealResponse>, Status> {
-        self.enter("seal").await?;
+        self.begin_call("seal").await?;
         self.caller(&request)?;
         self.state().sealed = true;
         Ok(Response::new(v1::SealResponse {}))
@@ -722,7 +722,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::GetClusterStatusRequest>,
     ) -> Result<Response<v1::GetClusterStatusResponse>, Status> {
-        self.enter("get_cluster_status").await?;
+        self.begin_call("get_cluster_status").await?;
         self.caller(&request)?;
         let member = |node_id, leader| v1::Member {
             node_id,
@@ -757,7 +757,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::CreateJoinTokenRequest>,
     ) -> Result<Response<v1::CreateJoinTokenResponse>, Status> {
-        self.enter("create_join_token").await?;
+        self.begin_call("create_join_token").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::CreateJoinTokenResponse {
             join_token: "join-canary".into(),
@@ -772,7 +772,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
-        self.enter("join").await?;
+        self.begin_call("join").await?;
         let request = request.into_inner();
         let node_id = (!request.join_token.is_empty()).then_some(4);
         self.state().last_join = Some(request);
@@ -783,7 +783,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::RemovePeerRequest>,
     ) -> Result<Response<v1::RemovePeerResponse>, Status> {
-        self.enter("remove_peer").await?;
+        self.begin_call("remove_peer").await?;
         self.caller(&request)?;
         self.state().removed.extend(request.into_inner().peer);
         Ok(Response::new(v1::RemovePeerResponse {}))
@@ -794,7 +794,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::ListVersionsRequest>,
     ) -> Result<Response<v1::ListVersionsResponse>, Status> {
-        self.enter("list_versions").await?;
+        self.begin_call("list_versions").await?;
         self.caller(&request)?;
         let (version, next) = match request.into_inner().page_token.as_str() {
             "" => ("0.1.0", "second"),
@@ -813,7 +813,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::RaiseClusterVersionRequest>,
     ) -> Result<Response<v1::RaiseClusterVersionResponse>, Status> {
-        self.enter("raise_cluster_version").await?;
+        self.begin_call("raise_cluster_version").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::RaiseClusterVersionResponse::default()))
     }
@@ -822,7 +822,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::GetMetricsRequest>,
     ) -> Result<Response<v1::GetMetricsResponse>, Status> {
-        self.enter("get_metrics").await?;
+        self.begin_call("get_metrics").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::GetMetricsResponse {
             text: "tenure_unsealed 1\n# EOF\n".to_owned(),
@@ -833,7 +833,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         &self,
         request: Request<v1::StepDownRequest>,
     ) -> Result<Response<v1::StepDownResponse>, Status> {
-        self.enter("step_down").await?;
+        self.begin_call("step_down").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::StepDownResponse {}))
     }
@@ -848,11 +848,11 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<tonic::Streaming<v1::KeepAliveRequest>>,
     ) -> Result<Response<Self::KeepAliveStream>, Status> {
-        self.enter("keep_alive").await?;
+        self.begin_call("keep_alive").await?;
         self.caller(&request)?;
         let mut messages = request.into_inner();
         let state = Arc::clone(&self.0);
-        let (send, answers) = tokio::sync::mpsc::channel(1);
+        let (send, responses) = tokio::sync::mpsc::channel(1);
         tokio::spawn(async move {
             while let Ok(Some(message)) = messages.message().await {
                 let next = {
@@ -863,17 +863,17 @@ impl v1::lease_service_server::LeaseService for Fake {
                     state.renewed.extend(ids);
                     state.renewals.pop_front()
                 };
-                let answer = match next {
-                    Some(answer) => answer,
+                let response = match next {
+                    Some(response) => response,
                     None => Ok(renewed(&message)),
                 };
-                let ends = answer.is_err();
-                if send.send(answer).await.is_err() || ends {
+                let is_error = response.is_err();
+                if send.send(response).await.is_err() || is_error {
                     break;
                 }
             }
         });
-        Ok(Response::new(Scripted::new(answers)))
+        Ok(Response::new(Scripted::new(responses)))
     }
 
     /// Records the start revision, and sends the next scripted messages.
@@ -881,7 +881,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        self.enter("watch").await?;
+        self.begin_call("watch").await?;
         self.caller(&request)?;
         let script = {
             let mut state = self.state();
@@ -905,13 +905,13 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::GrantLeaseRequest>,
     ) -> Result<Response<v1::GrantLeaseResponse>, Status> {
-        self.enter("grant_lease").await?;
+        self.begin_call("grant_lease").await?;
         self.caller(&request)?;
         let request = request.into_inner();
         let mut state = self.state();
-        state.made += 1;
+        state.issued += 1;
         let lease = v1::LeaseInfo {
-            lease_id: format!("{}/{:0>24}", request.path, state.made),
+            lease_id: format!("{}/{:0>24}", request.path, state.issued),
             payload: Some(request.payload.clone()),
             renewable: request.renewable.unwrap_or(true),
             ttl: request.ttl.or(seconds(2_764_800)),
@@ -920,7 +920,7 @@ impl v1::lease_service_server::LeaseService for Fake {
             owner_display_name: "root".into(),
             ..Default::default()
         };
-        let answer = v1::GrantLeaseResponse {
+        let response = v1::GrantLeaseResponse {
             lease_id: lease.lease_id.clone(),
             lease_duration: lease.ttl,
             renewable: lease.renewable,
@@ -928,14 +928,14 @@ impl v1::lease_service_server::LeaseService for Fake {
         };
         state.leases.insert(lease.lease_id.clone(), lease);
         state.last_grant = Some(request);
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn lookup_lease(
         &self,
         request: Request<v1::LookupLeaseRequest>,
     ) -> Result<Response<v1::LookupLeaseResponse>, Status> {
-        self.enter("lookup_lease").await?;
+        self.begin_call("lookup_lease").await?;
         self.caller(&request)?;
         let lease = Some(self.lease(&request.get_ref().lease_id)?);
         Ok(Response::new(v1::LookupLeaseResponse { lease }))
@@ -945,7 +945,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::ReadLeasePayloadRequest>,
     ) -> Result<Response<v1::ReadLeasePayloadResponse>, Status> {
-        self.enter("read_lease_payload").await?;
+        self.begin_call("read_lease_payload").await?;
         self.caller(&request)?;
         let lease = Some(self.lease(&request.get_ref().lease_id)?);
         Ok(Response::new(v1::ReadLeasePayloadResponse { lease }))
@@ -955,7 +955,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::RenewLeaseRequest>,
     ) -> Result<Response<v1::RenewLeaseResponse>, Status> {
-        self.enter("renew_lease").await?;
+        self.begin_call("renew_lease").await?;
         self.caller(&request)?;
         let request = request.into_inner();
         let lease = self.lease(&request.lease_id)?;
@@ -972,7 +972,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::RevokeLeaseRequest>,
     ) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
-        self.enter("revoke_lease").await?;
+        self.begin_call("revoke_lease").await?;
         self.caller(&request)?;
         self.lease(&request.get_ref().lease_id)?;
         self.state().leases.remove(&request.get_ref().lease_id);
@@ -983,7 +983,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::RevokePrefixRequest>,
     ) -> Result<Response<v1::RevokePrefixResponse>, Status> {
-        self.enter("revoke_prefix").await?;
+        self.begin_call("revoke_prefix").await?;
         self.caller(&request)?;
         let prefix = request.into_inner().prefix;
         let mut state = self.state();
@@ -998,7 +998,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::ListLeasesRequest>,
     ) -> Result<Response<v1::ListLeasesResponse>, Status> {
-        self.enter("list_leases").await?;
+        self.begin_call("list_leases").await?;
         self.caller(&request)?;
         let (page, next_page_token) =
             self.page(&request.get_ref().prefix, &request.get_ref().page_token);
@@ -1022,7 +1022,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::CountLeasesRequest>,
     ) -> Result<Response<v1::CountLeasesResponse>, Status> {
-        self.enter("count_leases").await?;
+        self.begin_call("count_leases").await?;
         self.caller(&request)?;
         let (page, next_page_token) =
             self.page(&request.get_ref().prefix, &request.get_ref().page_token);
@@ -1038,7 +1038,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         &self,
         request: Request<v1::TidyLeasesRequest>,
     ) -> Result<Response<v1::TidyLeasesResponse>, Status> {
-        self.enter("tidy_leases").await?;
+        self.begin_call("tidy_leases").await?;
         self.caller(&request)?;
         Ok(Response::new(v1::TidyLeasesResponse::default()))
     }
@@ -1047,7 +1047,7 @@ impl v1::lease_service_server::LeaseService for Fake {
 impl Fake {
     fn lease(&self, id: &str) -> Result<v1::LeaseInfo, Status> {
         let found = self.state().leases.get(id).cloned();
-        found.ok_or_else(|| refusal(Code::NotFound, "LEASE_NOT_FOUND", Some("no")))
+        found.ok_or_else(|| error_status(Code::NotFound, "LEASE_NOT_FOUND", Some("no")))
     }
 
     fn page(&self, prefix: &str, after: &str) -> (Vec<v1::LeaseInfo>, String) {

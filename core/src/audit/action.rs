@@ -31,8 +31,8 @@ pub enum ManageAudit {
     DeleteHeader(Path),
 }
 
-fn below(folder: &str, path: &Path) -> String {
-    format!("{folder}/{}", path.as_str())
+fn join_path(prefix: &str, path: &Path) -> String {
+    format!("{prefix}/{}", path.as_str())
 }
 
 impl Action for ManageAudit {
@@ -41,15 +41,15 @@ impl Action for ManageAudit {
             // Does not require `sudo`: access to the path is enough to check whether a guessed
             // value appears in the audit log.
             Self::Hash(path) => {
-                return RequiredAccess::new(Operation::Update, below(HASH, path));
+                return RequiredAccess::new(Operation::Update, join_path(HASH, path));
             }
             Self::ListDevices => (Operation::Read, DEVICES.to_owned()),
-            Self::Enable(path) => (Operation::Update, below(DEVICES, path)),
-            Self::Disable(path) => (Operation::Delete, below(DEVICES, path)),
+            Self::Enable(path) => (Operation::Update, join_path(DEVICES, path)),
+            Self::Disable(path) => (Operation::Delete, join_path(DEVICES, path)),
             Self::ListHeaders => (Operation::Read, HEADERS.to_owned()),
-            Self::ReadHeader(name) => (Operation::Read, below(HEADERS, name)),
-            Self::WriteHeader(name) => (Operation::Update, below(HEADERS, name)),
-            Self::DeleteHeader(name) => (Operation::Delete, below(HEADERS, name)),
+            Self::ReadHeader(name) => (Operation::Read, join_path(HEADERS, name)),
+            Self::WriteHeader(name) => (Operation::Update, join_path(HEADERS, name)),
+            Self::DeleteHeader(name) => (Operation::Delete, join_path(HEADERS, name)),
         };
         RequiredAccess::new(operation, path).root_protected()
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ManageAudit;
 use crate::{
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{AuditedHeaders, Row, Txn, View},
     token::{Permit, Plan},
     types::{
@@ -15,14 +15,14 @@ use crate::{
 };
 
 /// Headers that carry tokens and can never be audited.
-const NEVER: [&str; 4] = [
+const FORBIDDEN_HEADERS: [&str; 4] = [
     "authorization",
     "cookie",
     "proxy-authorization",
     "x-vault-token",
 ];
 
-fn load(view: &View<'_>) -> Result<Row<AuditedHeaders>, Refusal> {
+fn load(view: &View<'_>) -> Result<Row<AuditedHeaders>, RequestError> {
     Ok(view.get::<AuditedHeaders>(&())?.unwrap_or(Row {
         key: (),
         value: BTreeMap::new(),
@@ -35,7 +35,7 @@ fn store(
     view: &View<'_>,
     row: &Row<AuditedHeaders>,
     random: &mut dyn Random,
-) -> Result<Plan<()>, Refusal> {
+) -> Result<Plan<()>, RequestError> {
     let mut txn = Txn::default();
     match row.create_revision {
         0 => txn.insert::<AuditedHeaders>(view.barrier(), &(), &row.value, random)?,
@@ -45,17 +45,17 @@ fn store(
 }
 
 /// Validates a header name and returns it in lower case, as it is stored.
-fn name(path: &Path) -> Result<String, Refusal> {
+fn normalize_name(path: &Path) -> Result<String, RequestError> {
     let name = path.as_str().to_ascii_lowercase();
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-    if name.len() > AUDITED_HEADER_BYTES_MAX || !name.bytes().all(fits) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+    if name.len() > AUDITED_HEADER_BYTES_MAX || !name.bytes().all(is_allowed) {
         let problem = format!(
             "must be at most {AUDITED_HEADER_BYTES_MAX} letters, digits, hyphens or underscores"
         );
-        return Err(Refusal::argument("name", problem));
+        return Err(RequestError::argument("name", problem));
     }
-    if NEVER.contains(&name.as_str()) {
-        return Err(Refusal::argument(
+    if FORBIDDEN_HEADERS.contains(&name.as_str()) {
+        return Err(RequestError::argument(
             "name",
             "this header carries a token and cannot be audited",
         ));
@@ -72,14 +72,14 @@ pub fn write_header(
     header: &Path,
     hashed: bool,
     random: &mut dyn Random,
-) -> Result<Plan<()>, Refusal> {
-    let (view, header) = (permit.context().view, name(header)?);
+) -> Result<Plan<()>, RequestError> {
+    let (view, header) = (permit.context().view, normalize_name(header)?);
     let mut row = load(view)?;
     row.value.insert(header, hashed);
     if row.value.len() > AUDITED_HEADERS_MAX {
         let problem =
             format!("the limit of {AUDITED_HEADERS_MAX} audited headers has been reached");
-        return Err(Refusal::argument("name", problem));
+        return Err(RequestError::argument("name", problem));
     }
     store(view, &row, random)
 }
@@ -88,7 +88,9 @@ pub fn write_header(
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn read_headers(permit: &Permit<'_, ManageAudit>) -> Result<BTreeMap<String, bool>, Refusal> {
+pub fn read_headers(
+    permit: &Permit<'_, ManageAudit>,
+) -> Result<BTreeMap<String, bool>, RequestError> {
     Ok(load(permit.context().view)?.value)
 }
 
@@ -100,7 +102,7 @@ pub fn delete_header(
     permit: &Permit<'_, ManageAudit>,
     header: &Path,
     random: &mut dyn Random,
-) -> Result<Plan<()>, Refusal> {
+) -> Result<Plan<()>, RequestError> {
     let view = permit.context().view;
     let mut row = load(view)?;
     let name = header.as_str().to_ascii_lowercase();

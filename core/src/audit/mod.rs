@@ -3,9 +3,9 @@
 //! records.
 
 mod action;
+mod created;
 mod headers;
-mod made;
 
 pub use action::ManageAudit;
+pub use created::CreatedRecords;
 pub use headers::{delete_header, read_headers, write_header};
-pub use made::Made;

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn vectors_of_the_specification() {
+    fn matches_specification_vectors() {
         let sealed = seal(&[1; 32], NONCE, b"", b"XAES-256-GCM");
         assert_eq!(
             hex::encode(&sealed),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_found() {
+    fn every_bit_flip_is_detected() {
         let key = AeadKey::new(&[7; 32]).unwrap();
         let sealed = seal(&[7; 32], NONCE, b"place", b"value");
         for bit in 0..sealed.len() * 8 {

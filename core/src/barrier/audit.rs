@@ -17,10 +17,10 @@ impl AuditKey {
     /// Returns the prefixed, hex-encoded HMAC of `value`.
     pub fn hash(&self, value: &str) -> String {
         let tag = hmac::sign(&self.0, value.as_bytes());
-        let mut shown = String::with_capacity(PREFIX.len() + 2 * tag.as_ref().len());
-        shown.push_str(PREFIX);
-        shown.push_str(&hex::encode(tag));
-        shown
+        let mut encoded = String::with_capacity(PREFIX.len() + 2 * tag.as_ref().len());
+        encoded.push_str(PREFIX);
+        encoded.push_str(&hex::encode(tag));
+        encoded
     }
 }
 
@@ -33,7 +33,7 @@ mod tests {
     };
 
     #[test]
-    fn a_value_has_one_hash_for_each_device() {
+    fn hash_is_stable_and_differs_per_device() {
         let mut random = TestRandom::new(1);
         let keyring = Keyring::generate(UnixMillis::new(0), &mut random);
         let barrier = Barrier::new(&keyring).unwrap();

@@ -27,12 +27,12 @@ impl BatchKey {
 
     /// Encrypts a payload as `[format][nonce][ciphertext and tag]`. Returns `None` if the cipher
     /// fails, which is not expected to happen.
-    pub fn seal(&self, plain: &[u8], random: &mut dyn Random) -> Option<Vec<u8>> {
+    pub fn seal(&self, plaintext: &[u8], random: &mut dyn Random) -> Option<Vec<u8>> {
         let nonce: [u8; NONCE_BYTES] = array(random);
-        let mut out = Vec::with_capacity(BATCH_OVERHEAD_BYTES + plain.len());
+        let mut out = Vec::with_capacity(BATCH_OVERHEAD_BYTES + plaintext.len());
         out.push(FORMAT);
         out.extend_from_slice(&nonce);
-        self.0.seal(&nonce, CONTEXT, plain, &mut out).ok()?;
+        self.0.seal(&nonce, CONTEXT, plaintext, &mut out).ok()?;
         Some(out)
     }
 
@@ -60,7 +60,7 @@ mod tests {
 
     /// Clients hold tokens in this format, so it must remain readable until they expire.
     #[test]
-    fn the_form_of_a_sealed_token_is_frozen() {
+    fn token_format_is_stable() {
         let key = BatchKey::new(&Secret::new([7; 32])).unwrap();
         let sealed = "01c15c0289ec2d0a9167ec8e65a18debbe5e5532fbeea293f80d0a61d58e2fb92e128ee3944ae1950c9e4d661fe7";
         let sealed = hex::decode(sealed).unwrap();
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_key_sealed_opens() {
+    fn forged_and_foreign_tokens_are_rejected() {
         let mut random = TestRandom::new(1);
         let keyring = Keyring::generate(UnixMillis::new(0), &mut random);
         let barrier = Barrier::new(&keyring).unwrap();

@@ -22,18 +22,18 @@ use crate::{
 const JOIN_CONTEXT: &[u8] = b"tenure join v1";
 const CHALLENGE_CONTEXT: &[u8] = b"tenure join challenge v1";
 const PROOF_CONTEXT: &[u8] = b"tenure join proof v1";
-const KEPT_CONTEXT: &[u8] = b"tenure join kept key v1";
+const WRAPPED_KEY_CONTEXT: &[u8] = b"tenure join kept key v1";
 /// Shorter than any input to a proof, so the two cannot collide. Its HMAC never leaves the process.
 const SAME_ROOT_CONTEXT: &[u8] = b"tenure same root v1";
 
 /// The length of a challenge's secret in bytes.
-pub const ANSWER_BYTES: usize = 32;
+pub const CHALLENGE_SECRET_BYTES: usize = 32;
 /// The length of the cluster's proof in bytes.
 pub const PROOF_BYTES: usize = 32;
 
 /// The random secret inside a challenge, which is also the correct response. Only a holder of the
 /// root key can recover it.
-pub type Answer = Secret<[u8; ANSWER_BYTES]>;
+pub type ChallengeSecret = Secret<[u8; CHALLENGE_SECRET_BYTES]>;
 
 /// An error in the join exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,7 +47,7 @@ pub enum JoinError {
     Expired,
     /// The response does not match the challenge.
     #[error("incorrect response to the join challenge")]
-    Answer,
+    WrongResponse,
     /// The cluster failed to prove that it holds the same root key.
     #[error("the cluster failed to prove that it holds the same key")]
     Proof,
@@ -61,9 +61,12 @@ pub struct JoinKey {
 
 impl JoinKey {
     /// Returns whether both were derived from the same root key.
-    pub fn is_of_root_of(&self, other: &Self) -> bool {
-        let mark = |key: &Self| hmac::sign(&key.proof, SAME_ROOT_CONTEXT);
-        mark(self).as_ref().ct_eq(mark(other).as_ref()).into()
+    pub fn has_same_root(&self, other: &Self) -> bool {
+        let fingerprint = |key: &Self| hmac::sign(&key.proof, SAME_ROOT_CONTEXT);
+        fingerprint(self)
+            .as_ref()
+            .ct_eq(fingerprint(other).as_ref())
+            .into()
     }
 
     /// Derives the join keys from `root`.
@@ -84,8 +87,8 @@ impl JoinKey {
         expires: UnixMillis,
         random: &mut dyn Random,
     ) -> Result<Vec<u8>, JoinError> {
-        let answer = Secret::new(array(random));
-        self.seal(&answer, &associated(joiner_key), expires, random)
+        let response = Secret::new(array(random));
+        self.seal(&response, &associated(joiner_key), expires, random)
     }
 
     /// Encrypts a random key that replaces the root key for one exchange. Only this cluster can
@@ -93,23 +96,23 @@ impl JoinKey {
     ///
     /// # Errors
     /// Fails if encryption fails.
-    pub fn keep(
+    pub fn wrap_key(
         &self,
         key: &RootKey,
         expires: UnixMillis,
         random: &mut dyn Random,
     ) -> Result<Vec<u8>, JoinError> {
-        let mut bytes = [0; ANSWER_BYTES];
+        let mut bytes = [0; CHALLENGE_SECRET_BYTES];
         bytes.copy_from_slice(key.expose());
-        self.seal(&Secret::new(bytes), KEPT_CONTEXT, expires, random)
+        self.seal(&Secret::new(bytes), WRAPPED_KEY_CONTEXT, expires, random)
     }
 
     /// Decrypts a key that [`JoinKey::wrap_key`] encrypted.
     ///
     /// # Errors
     /// The key was encrypted by another cluster, or has expired.
-    pub fn kept(&self, sealed: &[u8], now: UnixMillis) -> Result<RootKey, JoinError> {
-        let (key, expires) = self.open(KEPT_CONTEXT, sealed)?;
+    pub fn unwrap_key(&self, sealed: &[u8], now: UnixMillis) -> Result<RootKey, JoinError> {
+        let (key, expires) = self.open(WRAPPED_KEY_CONTEXT, sealed)?;
         if now >= expires {
             return Err(JoinError::Expired);
         }
@@ -118,29 +121,33 @@ impl JoinKey {
 
     fn seal(
         &self,
-        secret: &Answer,
+        secret: &ChallengeSecret,
         associated: &[u8],
         expires: UnixMillis,
         random: &mut dyn Random,
     ) -> Result<Vec<u8>, JoinError> {
-        let mut plain = Zeroizing::new([0; ANSWER_BYTES + 8]);
-        plain[..ANSWER_BYTES].copy_from_slice(secret.expose());
-        plain[ANSWER_BYTES..].copy_from_slice(&expires.get().to_be_bytes());
+        let mut plaintext = Zeroizing::new([0; CHALLENGE_SECRET_BYTES + 8]);
+        plaintext[..CHALLENGE_SECRET_BYTES].copy_from_slice(secret.expose());
+        plaintext[CHALLENGE_SECRET_BYTES..].copy_from_slice(&expires.get().to_be_bytes());
         let nonce: [u8; NONCE_BYTES] = array(random);
         let mut out = Layout {
             term: ROOT_TERM,
             nonce: &nonce,
         }
-        .start(plain.len());
+        .start(plaintext.len());
         self.challenge
-            .seal(&nonce, associated, plain.as_slice(), &mut out)
+            .seal(&nonce, associated, plaintext.as_slice(), &mut out)
             .map_err(|_| JoinError::Challenge)?;
         Ok(out)
     }
 
     /// On the joining node: decrypts a challenge issued for its public key and returns the
     /// response.
-    pub fn answer(&self, joiner_key: &[u8], challenge: &[u8]) -> Result<Answer, JoinError> {
+    pub fn respond(
+        &self,
+        joiner_key: &[u8],
+        challenge: &[u8],
+    ) -> Result<ChallengeSecret, JoinError> {
         Ok(self.open(&associated(joiner_key), challenge)?.0)
     }
 
@@ -150,17 +157,17 @@ impl JoinKey {
         &self,
         joiner_key: &[u8],
         challenge: &[u8],
-        answer: &[u8],
+        response: &[u8],
         now: UnixMillis,
-    ) -> Result<Answer, JoinError> {
+    ) -> Result<ChallengeSecret, JoinError> {
         let (expected, expires) = self.open(&associated(joiner_key), challenge)?;
         if now >= expires {
             return Err(JoinError::Expired);
         }
-        if bool::from(expected.expose().as_slice().ct_eq(answer)) {
+        if bool::from(expected.expose().as_slice().ct_eq(response)) {
             Ok(expected)
         } else {
-            Err(JoinError::Answer)
+            Err(JoinError::WrongResponse)
         }
     }
 
@@ -168,13 +175,13 @@ impl JoinKey {
     /// cluster ID and membership.
     pub fn prove(
         &self,
-        answer: &Answer,
+        response: &ChallengeSecret,
         cluster_id: &[u8],
         membership: &[u8],
     ) -> [u8; PROOF_BYTES] {
         let mut proof = [0; PROOF_BYTES];
         proof.copy_from_slice(
-            self.proof_context(answer, cluster_id, membership)
+            self.proof_context(response, cluster_id, membership)
                 .sign()
                 .as_ref(),
         );
@@ -184,12 +191,12 @@ impl JoinKey {
     /// On the joining node: verifies the proof from [`JoinKey::prove`].
     pub fn verify_proof(
         &self,
-        answer: &Answer,
+        response: &ChallengeSecret,
         cluster_id: &[u8],
         membership: &[u8],
         proof: &[u8],
     ) -> Result<(), JoinError> {
-        let expected = self.prove(answer, cluster_id, membership);
+        let expected = self.prove(response, cluster_id, membership);
         if expected.as_slice().ct_eq(proof).into() {
             Ok(())
         } else {
@@ -199,30 +206,34 @@ impl JoinKey {
 
     fn proof_context(
         &self,
-        answer: &Answer,
+        response: &ChallengeSecret,
         cluster_id: &[u8],
         membership: &[u8],
     ) -> hmac::Context {
         let mut context = hmac::Context::with_key(&self.proof);
-        for part in [answer.expose().as_slice(), cluster_id, membership] {
+        for part in [response.expose().as_slice(), cluster_id, membership] {
             context.update(&(part.len() as u64).to_be_bytes());
             context.update(part);
         }
         context
     }
 
-    fn open(&self, associated: &[u8], challenge: &[u8]) -> Result<(Answer, UnixMillis), JoinError> {
+    fn open(
+        &self,
+        associated: &[u8],
+        challenge: &[u8],
+    ) -> Result<(ChallengeSecret, UnixMillis), JoinError> {
         let (layout, ciphertext) = Layout::parse_root(challenge).ok_or(JoinError::Challenge)?;
-        let plain = self
+        let plaintext = self
             .challenge
             .open(layout.nonce, associated, ciphertext)
             .map_err(|_| JoinError::Challenge)?;
-        let (answer, expires) = plain
-            .split_first_chunk::<ANSWER_BYTES>()
+        let (response, expires) = plaintext
+            .split_first_chunk::<CHALLENGE_SECRET_BYTES>()
             .ok_or(JoinError::Challenge)?;
         let expires = expires.try_into().map_err(|_| JoinError::Challenge)?;
         Ok((
-            Secret::new(*answer),
+            Secret::new(*response),
             UnixMillis::new(u64::from_be_bytes(expires)),
         ))
     }
@@ -258,72 +269,81 @@ mod tests {
             JoinKey::derive(&root).unwrap(),
         );
         let challenge = cluster.challenge(b"joiner", END, &mut random).unwrap();
-        let answer = joiner.answer(b"joiner", &challenge).unwrap();
-        let seen = cluster
-            .verify(b"joiner", &challenge, answer.expose(), NOW)
+        let response = joiner.respond(b"joiner", &challenge).unwrap();
+        let verified = cluster
+            .verify(b"joiner", &challenge, response.expose(), NOW)
             .unwrap();
-        let proof = cluster.prove(&seen, b"cluster", b"members");
+        let proof = cluster.prove(&verified, b"cluster", b"members");
         assert_eq!(
-            joiner.verify_proof(&answer, b"cluster", b"members", &proof),
+            joiner.verify_proof(&response, b"cluster", b"members", &proof),
             Ok(())
         );
         assert_eq!(
-            joiner.verify_proof(&answer, b"other", b"members", &proof),
+            joiner.verify_proof(&response, b"other", b"members", &proof),
             Err(JoinError::Proof)
         );
         assert_eq!(
-            joiner.verify_proof(&answer, b"cluster", b"more", &proof),
+            joiner.verify_proof(&response, b"cluster", b"more", &proof),
             Err(JoinError::Proof)
         );
         assert_eq!(
-            joiner.verify_proof(&answer, b"clusterm", b"embers", &proof),
+            joiner.verify_proof(&response, b"clusterm", b"embers", &proof),
             Err(JoinError::Proof)
         );
     }
 
     #[test]
-    fn a_kept_key_is_for_this_cluster_and_a_while() {
+    fn wrapped_key_is_bound_to_the_cluster_and_expires() {
         let mut random = TestRandom::new(3);
         let cluster = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
         let other = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
         let key = RootKey::generate(&mut random);
-        let kept = cluster.keep(&key, END, &mut random).unwrap();
-        assert!(cluster.kept(&kept, NOW).unwrap() == key);
-        assert_eq!(cluster.kept(&kept, END).err(), Some(JoinError::Expired));
-        assert_eq!(other.kept(&kept, NOW).err(), Some(JoinError::Challenge));
+        let wrapped = cluster.wrap_key(&key, END, &mut random).unwrap();
+        assert!(cluster.unwrap_key(&wrapped, NOW).unwrap() == key);
+        assert_eq!(
+            cluster.unwrap_key(&wrapped, END).err(),
+            Some(JoinError::Expired)
+        );
+        assert_eq!(
+            other.unwrap_key(&wrapped, NOW).err(),
+            Some(JoinError::Challenge)
+        );
         // A wrapped key and a challenge are not interchangeable.
-        assert!(cluster.answer(b"joiner", &kept).is_err());
+        assert!(cluster.respond(b"joiner", &wrapped).is_err());
         let challenge = cluster.challenge(b"joiner", END, &mut random).unwrap();
-        assert!(cluster.kept(&challenge, NOW).is_err());
+        assert!(cluster.unwrap_key(&challenge, NOW).is_err());
     }
 
     #[test]
-    fn strangers_fail() {
+    fn wrong_keys_and_responses_are_rejected() {
         let mut random = TestRandom::new(2);
         let cluster = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
-        let stranger = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
+        let outsider = JoinKey::derive(&RootKey::generate(&mut random)).unwrap();
         let challenge = cluster.challenge(b"joiner", END, &mut random).unwrap();
         assert_eq!(
-            stranger.answer(b"joiner", &challenge).err(),
+            outsider.respond(b"joiner", &challenge).err(),
             Some(JoinError::Challenge)
         );
         assert_eq!(
-            cluster.answer(b"another", &challenge).err(),
+            cluster.respond(b"another", &challenge).err(),
             Some(JoinError::Challenge)
         );
-        let answer = cluster.answer(b"joiner", &challenge).unwrap();
+        let response = cluster.respond(b"joiner", &challenge).unwrap();
         let verify =
-            |key: &[u8], answer: &[u8], now| cluster.verify(key, &challenge, answer, now).err();
-        assert_eq!(verify(b"joiner", &[0; 32], NOW), Some(JoinError::Answer));
-        assert_eq!(verify(b"joiner", b"", NOW), Some(JoinError::Answer));
+            |key: &[u8], response: &[u8], now| cluster.verify(key, &challenge, response, now).err();
         assert_eq!(
-            verify(b"another", answer.expose(), NOW),
+            verify(b"joiner", &[0; 32], NOW),
+            Some(JoinError::WrongResponse)
+        );
+        assert_eq!(verify(b"joiner", b"", NOW), Some(JoinError::WrongResponse));
+        assert_eq!(
+            verify(b"another", response.expose(), NOW),
             Some(JoinError::Challenge)
         );
         assert_eq!(
-            verify(b"joiner", answer.expose(), END),
+            verify(b"joiner", response.expose(), END),
             Some(JoinError::Expired)
         );
-        assert_eq!(verify(b"joiner", answer.expose(), NOW), None);
+        assert_eq!(verify(b"joiner", response.expose(), NOW), None);
     }
 }

@@ -155,7 +155,7 @@ impl Keyring {
     /// Encodes the keyring and encrypts it with the root key.
     pub fn seal(&self, root: &RootKey, random: &mut dyn Random) -> Result<Vec<u8>, KeyringError> {
         let bytes = |key: &Key| key.expose().to_vec();
-        let plain = proto::Keyring {
+        let plaintext = proto::Keyring {
             format: FORMAT,
             barrier: self
                 .barrier
@@ -173,15 +173,15 @@ impl Keyring {
             audit_key: bytes(&self.audit),
             dedupe_key: bytes(&self.dedupe),
         };
-        let plain = Zeroizing::new(plain.encode_to_vec());
+        let plaintext = Zeroizing::new(plaintext.encode_to_vec());
         let nonce: [u8; NONCE_BYTES] = array(random);
         let mut out = Layout {
             term: ROOT_TERM,
             nonce: &nonce,
         }
-        .start(plain.len());
+        .start(plaintext.len());
         AeadKey::new(root.expose())
-            .and_then(|key| key.seal(&nonce, KEYRING_CONTEXT, &plain, &mut out))
+            .and_then(|key| key.seal(&nonce, KEYRING_CONTEXT, &plaintext, &mut out))
             .map_err(|_| KeyringError::Malformed)?;
         Ok(out)
     }
@@ -189,23 +189,23 @@ impl Keyring {
     /// Decrypts a keyring. Success also verifies that `root` is the correct root key.
     pub fn open(root: &RootKey, sealed: &[u8]) -> Result<Self, KeyringError> {
         let (layout, ciphertext) = Layout::parse_root(sealed).ok_or(KeyringError::Malformed)?;
-        let plain = AeadKey::new(root.expose())
+        let plaintext = AeadKey::new(root.expose())
             .and_then(|key| key.open(layout.nonce, KEYRING_CONTEXT, ciphertext))
             .map_err(|_| KeyringError::WrongKey)?;
-        let plain =
-            proto::Keyring::decode(plain.as_slice()).map_err(|_| KeyringError::Malformed)?;
-        if plain.format > FORMAT {
-            return Err(KeyringError::Newer(plain.format));
+        let plaintext =
+            proto::Keyring::decode(plaintext.as_slice()).map_err(|_| KeyringError::Malformed)?;
+        if plaintext.format > FORMAT {
+            return Err(KeyringError::Newer(plaintext.format));
         }
-        Self::from_proto(&plain).ok_or(KeyringError::Malformed)
+        Self::from_proto(&plaintext).ok_or(KeyringError::Malformed)
     }
 
-    fn from_proto(plain: &proto::Keyring) -> Option<Self> {
+    fn from_proto(plaintext: &proto::Keyring) -> Option<Self> {
         let key = |bytes: &[u8]| -> Option<Key> { bytes.try_into().ok().map(Secret::new) };
         let mut barrier = BTreeMap::new();
-        for entry in &plain.barrier {
+        for entry in &plaintext.barrier {
             let created = UnixMillis::new(entry.created_ms);
-            let twice = barrier.insert(
+            let duplicate = barrier.insert(
                 entry.term,
                 BarrierKey {
                     key: key(&entry.key)?,
@@ -213,7 +213,7 @@ impl Keyring {
                     since: entry.since_revision,
                 },
             );
-            if entry.term == ROOT_TERM || twice.is_some() {
+            if entry.term == ROOT_TERM || duplicate.is_some() {
                 return None;
             }
         }
@@ -222,11 +222,11 @@ impl Keyring {
         }
         Some(Self {
             barrier,
-            names: key(&plain.names_key)?,
-            tokens: key(&plain.token_key)?,
-            batch: key(&plain.batch_key)?,
-            audit: key(&plain.audit_key)?,
-            dedupe: key(&plain.dedupe_key)?,
+            names: key(&plaintext.names_key)?,
+            tokens: key(&plaintext.token_key)?,
+            batch: key(&plaintext.batch_key)?,
+            audit: key(&plaintext.audit_key)?,
+            dedupe: key(&plaintext.dedupe_key)?,
         })
     }
 }
@@ -237,7 +237,7 @@ mod tests {
     use crate::testing::TestRandom;
 
     #[test]
-    fn opens_with_its_root_key_alone() {
+    fn decrypts_only_with_its_root_key() {
         let mut random = TestRandom::new(3);
         let root = RootKey::generate(&mut random);
         let keyring = Keyring::generate(UnixMillis::new(5), &mut random);
@@ -287,20 +287,20 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_refused() {
+    fn newer_format_is_rejected() {
         let mut random = TestRandom::new(5);
         let root = RootKey::generate(&mut random);
-        let mut plain = proto::Keyring::default();
-        plain.format = 2;
-        let plain = plain.encode_to_vec();
+        let mut plaintext = proto::Keyring::default();
+        plaintext.format = 2;
+        let plaintext = plaintext.encode_to_vec();
         let nonce = [0; NONCE_BYTES];
         let mut sealed = Layout {
             term: ROOT_TERM,
             nonce: &nonce,
         }
-        .start(plain.len());
+        .start(plaintext.len());
         let key = AeadKey::new(root.expose()).unwrap();
-        key.seal(&nonce, KEYRING_CONTEXT, &plain, &mut sealed)
+        key.seal(&nonce, KEYRING_CONTEXT, &plaintext, &mut sealed)
             .unwrap();
         assert_eq!(
             Keyring::open(&root, &sealed).err(),

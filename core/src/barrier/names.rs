@@ -182,8 +182,8 @@ impl fmt::Debug for NameChain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names = self.0.len() / NameHash::BYTES;
         let last = self.0.rchunks(NameHash::BYTES).next().unwrap_or_default();
-        let shown = last.get(..4).unwrap_or_default();
-        write!(f, "NameChain({names}: {}..)", hex::encode(shown))
+        let head = last.get(..4).unwrap_or_default();
+        write!(f, "NameChain({names}: {}..)", hex::encode(head))
     }
 }
 
@@ -192,12 +192,12 @@ impl NameHash {
     pub const ROOT: Self = Self([0; 16]);
 
     /// Returns the parent of a mount's top-level names. It is unique to the mount.
-    pub fn of_mount(mount: &MountId) -> Self {
+    pub fn for_mount(mount: &MountId) -> Self {
         Self(*mount.as_bytes())
     }
 
     /// Returns the parent of the top-level names in a token's cubbyhole.
-    pub fn of_token(token: &TokenHash) -> Self {
+    pub fn for_token(token: &TokenHash) -> Self {
         let mut hash = [0; Self::BYTES];
         hash.copy_from_slice(&token.0[..Self::BYTES]);
         Self(hash)
@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_names_in_two_places_look_different() {
+    fn same_name_hashes_differently_under_different_parents() {
         let key = HashKey::new(&Secret::new([9; 32]));
         let a = key.name(&NameHash::ROOT, "a");
         let b = key.name(&NameHash::ROOT, "b");
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_do_not_run_together() {
+    fn parts_and_domains_are_separated() {
         let key = HashKey::new(&Secret::new([9; 32]));
         let hash = |parts: &[&[u8]]| key.hash(Domain::Name, parts);
         assert_ne!(hash(&[b"ab", b"c"]), hash(&[b"a", b"bc"]));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_is_frozen() {
+    fn token_hash_is_stable() {
         // Stored keys depend on this hash, so it must never change.
         let key = HashKey::new(&Secret::new([0; 32]));
         let token = key.token(&TokenId::parse("hvs.test").unwrap());

@@ -223,7 +223,7 @@ mod tests {
     use crate::{testing::TestRandom, types::UnixMillis};
 
     #[test]
-    fn a_value_opens_in_its_place_alone() {
+    fn value_decrypts_only_under_its_storage_key() {
         let mut random = TestRandom::new(1);
         let barrier = Barrier::new(&Keyring::generate(UnixMillis::new(0), &mut random)).unwrap();
         let sealed = barrier.seal(b"here", b"secret", &mut random).unwrap();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn older_terms_still_open() {
+    fn older_terms_still_decrypt() {
         let mut random = TestRandom::new(2);
         let keyring = Keyring::generate(UnixMillis::new(0), &mut random);
         let before = Barrier::new(&keyring).unwrap();

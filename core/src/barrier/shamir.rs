@@ -145,17 +145,17 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
 
 /// Rejects zero and duplicate x coordinates. Always compares all pairs, to run in constant time.
 fn check_xs(xs: &[u8]) -> Result<(), CombineError> {
-    let (mut zero, mut twice) = (Choice::from(0), Choice::from(0));
+    let (mut zero, mut duplicate) = (Choice::from(0), Choice::from(0));
     for (i, x) in xs.iter().enumerate() {
         zero |= x.ct_eq(&0);
         for other in &xs[..i] {
-            twice |= x.ct_eq(other);
+            duplicate |= x.ct_eq(other);
         }
     }
     if zero.into() {
         return Err(CombineError::ZeroX);
     }
-    if twice.into() {
+    if duplicate.into() {
         return Err(CombineError::Duplicate);
     }
     Ok(())
@@ -177,8 +177,8 @@ fn weight_at_zero(xs: &[u8], i: usize) -> u8 {
 fn distinct_xs(count: usize, random: &mut dyn Random) -> Vec<u8> {
     let mut xs: Vec<u8> = (1..=u8::MAX).collect();
     for i in 0..count {
-        let left = u8::MAX - u8::try_from(i).unwrap_or(u8::MAX);
-        xs.swap(i, i + usize::from(below(random, left)));
+        let remaining = u8::MAX - u8::try_from(i).unwrap_or(u8::MAX);
+        xs.swap(i, i + usize::from(below(random, remaining)));
     }
     xs.truncate(count);
     xs
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_field_is_right_everywhere() {
+    fn field_arithmetic_matches_the_reference() {
         for a in 0..=u8::MAX {
             for b in 0..=u8::MAX {
                 assert_eq!(mul(a, b), naive_mul(a, b), "{a} * {b}");
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_the_subsets_of_the_threshold_give_the_secret() {
+    fn only_subsets_that_meet_the_threshold_reconstruct_the_secret() {
         let mut random = TestRandom::new(11);
         let secret = b"sixteen bytes ok".as_slice();
         for n in 2..=6u8 {
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_splits_are_refused() {
+    fn invalid_split_parameters_are_rejected() {
         let split = |n, t| split(b"key", n, t, &mut TestRandom::new(1)).err();
         assert_eq!(split(0, 0), Some(SplitError::Threshold));
         assert_eq!(split(3, 0), Some(SplitError::Threshold));
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_shares_are_refused() {
+    fn malformed_shares_are_rejected() {
         let share = |bytes: &[u8]| Secret::new(bytes.to_vec());
         let combine = |shares: &[&[u8]]| {
             combine(&shares.iter().map(|bytes| share(bytes)).collect::<Vec<_>>()).err()
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn every_x_is_used_once_and_any_may_be() {
+    fn maximum_split_uses_every_x_once() {
         let mut random = TestRandom::new(5);
         let all = split(b"k", 255, 255, &mut random).unwrap();
         let mut xs: Vec<u8> = all.iter().map(|share| share.expose()[1]).collect();
@@ -327,7 +327,7 @@ mod tests {
     /// Below the threshold, shares are independent of the secret. Each byte is uniform (including
     /// zero and the secret's own value), and so is each pair.
     #[test]
-    fn shares_below_the_threshold_tell_nothing() {
+    fn shares_below_the_threshold_reveal_nothing() {
         // With 255 degrees of freedom, the mean is 255 and the standard deviation 22.6. Six
         // standard deviations give about a one in a billion chance of a false failure.
         let bound = 255.0 + 6.0 * 22.6;
@@ -367,7 +367,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_threshold_of_shares_gives_the_secret(
+        fn any_threshold_of_shares_reconstructs_the_secret(
             secret in prop::collection::vec(any::<u8>(), 1..64),
             n in 2u8..20,
             t in 2u8..20,

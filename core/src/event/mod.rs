@@ -12,9 +12,9 @@ mod tokens;
 mod watch;
 
 pub use read::{floor, page};
-pub use tidy::{Tidied, Tidy};
+pub use tidy::{EventTidy, EventTidyStep};
 pub use tokens::{TokenNotice, WatchedTokens};
-pub use watch::{WatchLeases, Watched};
+pub use watch::{WatchFilter, WatchLeases};
 
 #[cfg(test)]
 mod tests;

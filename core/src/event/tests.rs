@@ -2,78 +2,81 @@
 
 use super::*;
 use crate::{
-    state::{About, Event, EventKind, EventMarks, Events, Op, RestoreMarks, Txn, View},
+    state::{Event, EventKind, EventMarks, EventSubject, Events, Op, RestoreMarks, Txn, View},
     token::tests::TestCluster,
     types::{
         Path, UnixMillis,
-        limits::{EVENT_AGE_MS_MAX, EVENT_STRETCH_MS},
+        limits::{EVENT_AGE_MS_MAX, EVENT_SEGMENT_MS},
     },
 };
 
-fn tell(world: &mut TestCluster, bytes: usize) {
+fn emit_events(cluster: &mut TestCluster, bytes: usize) {
     let mut txn = Txn::default();
     let path = Path::parse("a").unwrap();
     for _ in 0..=bytes / 10 {
-        txn.tell(Event {
+        txn.emit(Event {
             kind: EventKind::Revoked,
-            about: About::Prefix(path.clone()),
-            at: world.now,
+            subject: EventSubject::Prefix(path.clone()),
+            at: cluster.now,
             token: None,
             owner: None,
             expires: None,
         });
     }
-    world.apply(txn);
+    cluster.apply(txn);
 }
 
 /// Runs one cleanup step.
-fn step(world: &mut TestCluster, tidy: &mut Tidy) -> Option<Tidied> {
+fn step(cluster: &mut TestCluster, tidy: &mut EventTidy) -> Option<EventTidyStep> {
     let planned = {
-        let view = View::new(&world.store, &world.barrier);
-        tidy.step(&view, world.now, &mut world.random).unwrap()
+        let view = View::new(&cluster.store, &cluster.barrier);
+        tidy.step(&view, cluster.now, &mut cluster.random).unwrap()
     };
-    let (txn, done) = planned?;
-    world.apply(txn);
-    tidy.settle(done);
-    Some(done)
+    let (txn, outcome) = planned?;
+    cluster.apply(txn);
+    tidy.record_commit(outcome);
+    Some(outcome)
 }
 
-fn now(world: &TestCluster) -> (u64, usize, usize) {
-    let view = View::new(&world.store, &world.barrier);
+fn floor_and_row_counts(cluster: &TestCluster) -> (u64, usize, usize) {
+    let view = View::new(&cluster.store, &cluster.barrier);
     let floor = floor(&view).unwrap();
     (
         floor,
-        world.rows::<Events>().len(),
-        world.rows::<EventMarks>().len(),
+        cluster.rows::<Events>().len(),
+        cluster.rows::<EventMarks>().len(),
     )
 }
 
 #[test]
-fn old_events_go_in_stretches_and_the_floor_says_so() {
-    let (mut world, mut tidy) = (TestCluster::new(1), Tidy::default());
-    tell(&mut world, 10);
-    tell(&mut world, 10);
-    assert_eq!(step(&mut world, &mut tidy), None);
-    world.now = UnixMillis::new(world.now.get() + EVENT_STRETCH_MS);
+fn old_events_are_deleted_by_segment_and_raise_the_floor() {
+    let (mut cluster, mut tidy) = (TestCluster::new(1), EventTidy::default());
+    emit_events(&mut cluster, 10);
+    emit_events(&mut cluster, 10);
+    assert_eq!(step(&mut cluster, &mut tidy), None);
+    cluster.now = UnixMillis::new(cluster.now.get() + EVENT_SEGMENT_MS);
     assert!(matches!(
-        step(&mut world, &mut tidy),
-        Some(Tidied::Closed(2, _))
+        step(&mut cluster, &mut tidy),
+        Some(EventTidyStep::Closed(2, _))
     ));
-    tell(&mut world, 10);
-    assert_eq!(step(&mut world, &mut tidy), None);
-    assert_eq!(now(&world), (0, 3, 1));
-    world.now = UnixMillis::new(world.now.get() + EVENT_AGE_MS_MAX);
+    emit_events(&mut cluster, 10);
+    assert_eq!(step(&mut cluster, &mut tidy), None);
+    assert_eq!(floor_and_row_counts(&cluster), (0, 3, 1));
+    cluster.now = UnixMillis::new(cluster.now.get() + EVENT_AGE_MS_MAX);
     // The first segment is exactly at the age limit, so it is retained.
     assert!(matches!(
-        step(&mut world, &mut tidy),
-        Some(Tidied::Closed(4, _))
+        step(&mut cluster, &mut tidy),
+        Some(EventTidyStep::Closed(4, _))
     ));
-    assert_eq!(step(&mut world, &mut tidy), None);
-    world.now = UnixMillis::new(world.now.get() + 1);
-    assert_eq!(step(&mut world, &mut tidy), Some(Tidied::Deleted(2)));
-    assert_eq!(now(&world), (2, 1, 1));
-    assert_eq!(step(&mut world, &mut tidy), None);
-    let view = View::new(&world.store, &world.barrier);
+    assert_eq!(step(&mut cluster, &mut tidy), None);
+    cluster.now = UnixMillis::new(cluster.now.get() + 1);
+    assert_eq!(
+        step(&mut cluster, &mut tidy),
+        Some(EventTidyStep::Deleted(2))
+    );
+    assert_eq!(floor_and_row_counts(&cluster), (2, 1, 1));
+    assert_eq!(step(&mut cluster, &mut tidy), None);
+    let view = View::new(&cluster.store, &cluster.barrier);
     assert_eq!(page(&view, 2, 9).unwrap().len(), 1);
     assert_eq!(page(&view, 4, 9).unwrap().len(), 0);
 }
@@ -82,18 +85,18 @@ fn old_events_go_in_stretches_and_the_floor_says_so() {
 #[test]
 fn bytes_are_bounded_across_a_change_of_the_active_node() {
     const BYTES_MAX: u64 = 20_000;
-    let fresh = || Tidy::within(BYTES_MAX, 1_000);
-    let (mut world, mut tidy) = (TestCluster::new(2), fresh());
+    let fresh = || EventTidy::with_limits(BYTES_MAX, 1_000);
+    let (mut cluster, mut tidy) = (TestCluster::new(2), fresh());
     let mut deleted = false;
     for round in 0..60 {
-        tell(&mut world, 900);
+        emit_events(&mut cluster, 900);
         if round % 3 == 0 {
             tidy = fresh();
         }
-        while let Some(done) = step(&mut world, &mut tidy) {
-            deleted |= matches!(done, Tidied::Deleted(_));
+        while let Some(outcome) = step(&mut cluster, &mut tidy) {
+            deleted |= matches!(outcome, EventTidyStep::Deleted(_));
         }
-        let bytes: usize = world
+        let bytes: usize = cluster
             .store
             .records()
             .iter()
@@ -103,52 +106,52 @@ fn bytes_are_bounded_across_a_change_of_the_active_node() {
         assert!(u64::try_from(bytes).unwrap() <= BYTES_MAX, "round {round}");
     }
     assert!(deleted);
-    let (floor, rows, _) = now(&world);
+    let (floor, rows, _) = floor_and_row_counts(&cluster);
     assert!(floor > 0 && rows > 0);
 }
 
 /// Events from before a restore are below the floor, including any emitted while it was in
 /// progress.
 #[test]
-fn a_restore_is_a_floor_at_its_own_revision() {
-    let (mut world, mut tidy) = (TestCluster::new(3), Tidy::default());
-    tell(&mut world, 10);
+fn restore_raises_the_floor_to_its_revision() {
+    let (mut cluster, mut tidy) = (TestCluster::new(3), EventTidy::default());
+    emit_events(&mut cluster, 10);
     let mut txn = Txn::default();
     txn.insert_plain::<RestoreMarks>(&(), &()).unwrap();
-    tell(&mut world, 10);
-    world.apply(txn);
-    assert_eq!(now(&world).0, 3);
-    tell(&mut world, 10);
+    emit_events(&mut cluster, 10);
+    cluster.apply(txn);
+    assert_eq!(floor_and_row_counts(&cluster).0, 3);
+    emit_events(&mut cluster, 10);
     // The floor advances only once events newer than the restore are deleted.
     for _ in 0..3 {
-        world.now = UnixMillis::new(world.now.get() + EVENT_AGE_MS_MAX + EVENT_STRETCH_MS);
-        while step(&mut world, &mut tidy).is_some() {}
+        cluster.now = UnixMillis::new(cluster.now.get() + EVENT_AGE_MS_MAX + EVENT_SEGMENT_MS);
+        while step(&mut cluster, &mut tidy).is_some() {}
     }
-    assert_eq!(now(&world).0, 4);
+    assert_eq!(floor_and_row_counts(&cluster).0, 4);
 }
 
 #[test]
 fn event_deletions_never_overlap() {
-    let mut world = TestCluster::new(4);
+    let mut cluster = TestCluster::new(4);
     let mut ranges = Vec::new();
     for _ in 0..5 {
         // A new active node must continue from the stored floor.
-        let mut tidy = Tidy::default();
-        tell(&mut world, 10);
+        let mut tidy = EventTidy::default();
+        emit_events(&mut cluster, 10);
         for _ in 0..3 {
-            world.now = UnixMillis::new(world.now.get() + EVENT_AGE_MS_MAX + 1);
-            let view = View::new(&world.store, &world.barrier);
-            let step = tidy.step(&view, world.now, &mut world.random).unwrap();
-            let Some((txn, done)) = step else { continue };
+            cluster.now = UnixMillis::new(cluster.now.get() + EVENT_AGE_MS_MAX + 1);
+            let view = View::new(&cluster.store, &cluster.barrier);
+            let step = tidy.step(&view, cluster.now, &mut cluster.random).unwrap();
+            let Some((txn, outcome)) = step else { continue };
             ranges.extend(txn.ops().iter().filter_map(|op| match op {
                 Op::DeleteRange(start, end) => Some((start.clone(), end.clone())),
                 _ => None,
             }));
-            world.apply(txn);
-            tidy.settle(done);
+            cluster.apply(txn);
+            tidy.record_commit(outcome);
         }
     }
     assert_eq!(ranges.len(), 5);
     assert!(ranges.windows(2).all(|pair| pair[0].1 == pair[1].0));
-    assert_eq!(world.rows::<Events>().len(), 0);
+    assert_eq!(cluster.rows::<Events>().len(), 0);
 }

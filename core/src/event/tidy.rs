@@ -13,8 +13,8 @@ use crate::{
     types::{
         UnixMillis,
         limits::{
-            EVENT_AGE_MS_MAX, EVENT_BYTES_MAX, EVENT_ROWS_COUNTED_MAX, EVENT_STRETCH_BYTES,
-            EVENT_STRETCH_MS, PAGE_ROWS_MAX,
+            EVENT_AGE_MS_MAX, EVENT_BYTES_MAX, EVENT_ROWS_COUNTED_MAX, EVENT_SEGMENT_BYTES,
+            EVENT_SEGMENT_MS, PAGE_ROWS_MAX,
         },
     },
 };
@@ -22,11 +22,11 @@ use crate::{
 /// In-memory accounting of stored events. It is empty on a newly active node, which loads the
 /// segment marks and then counts the events written since the last mark.
 #[derive(Clone, Debug)]
-pub struct Tidy {
+pub struct EventTidy {
     /// Size limit for all events together. `segment_bytes` is the size at which a segment is
     /// closed.
     bytes_max: u64,
-    stretch_bytes: u64,
+    segment_bytes: u64,
     loaded: bool,
     /// Closed segments with their last revision, oldest first.
     marks: VecDeque<(u64, EventMark)>,
@@ -39,25 +39,25 @@ pub struct Tidy {
 
 /// The effect of a planned tidy step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tidied {
+pub enum EventTidyStep {
     /// Closes a segment at this revision.
     Closed(u64, EventMark),
     /// Deletes the segment that ends at this revision.
     Deleted(u64),
 }
 
-impl Default for Tidy {
+impl Default for EventTidy {
     fn default() -> Self {
-        Self::within(EVENT_BYTES_MAX, EVENT_STRETCH_BYTES)
+        Self::with_limits(EVENT_BYTES_MAX, EVENT_SEGMENT_BYTES)
     }
 }
 
-impl Tidy {
+impl EventTidy {
     /// Creates an instance with custom size limits.
-    pub(super) fn within(bytes_max: u64, stretch_bytes: u64) -> Self {
+    pub(super) fn with_limits(bytes_max: u64, segment_bytes: u64) -> Self {
         Self {
             bytes_max,
-            stretch_bytes,
+            segment_bytes,
             loaded: false,
             marks: VecDeque::new(),
             counted: 0,
@@ -72,11 +72,11 @@ impl Tidy {
         view: &View<'_>,
         now: UnixMillis,
         random: &mut dyn Random,
-    ) -> Result<Option<(Txn, Tidied)>, TokenError> {
+    ) -> Result<Option<(Txn, EventTidyStep)>, TokenError> {
         self.load(view)?;
         self.count(view, now)?;
         let mut txn = Txn::default();
-        if self.is_over(now)
+        if self.exceeds_limits(now)
             && let Some((to, _)) = self.marks.front().copied()
         {
             // Start at the previous floor: RocksDB's cost is quadratic in overlapping deletions.
@@ -84,28 +84,28 @@ impl Tidy {
             txn.delete_range(Events::range_between(deleted, to));
             txn.delete::<EventMarks>(&to);
             txn.insert::<EventFloor>(view.barrier(), &(), &to, random)?;
-            return Ok(Some((txn, Tidied::Deleted(to))));
+            return Ok(Some((txn, EventTidyStep::Deleted(to))));
         }
-        let old = |since: UnixMillis| now.get().saturating_sub(since.get()) >= EVENT_STRETCH_MS;
-        if self.bytes >= self.stretch_bytes || self.since.is_some_and(old) {
+        let old = |since: UnixMillis| now.get().saturating_sub(since.get()) >= EVENT_SEGMENT_MS;
+        if self.bytes >= self.segment_bytes || self.since.is_some_and(old) {
             let mark = EventMark {
                 bytes: self.bytes,
                 closed: now,
             };
             txn.insert::<EventMarks>(view.barrier(), &self.counted, &mark, random)?;
-            return Ok(Some((txn, Tidied::Closed(self.counted, mark))));
+            return Ok(Some((txn, EventTidyStep::Closed(self.counted, mark))));
         }
         Ok(None)
     }
 
     /// Updates the accounting after a step has been committed.
-    pub fn settle(&mut self, done: Tidied) {
-        match done {
-            Tidied::Closed(to, mark) => {
+    pub fn record_commit(&mut self, step: EventTidyStep) {
+        match step {
+            EventTidyStep::Closed(to, mark) => {
                 self.marks.push_back((to, mark));
                 (self.bytes, self.since) = (0, None);
             }
-            Tidied::Deleted(to) => self.marks.retain(|(mark, _)| *mark != to),
+            EventTidyStep::Deleted(to) => self.marks.retain(|(mark, _)| *mark != to),
         }
     }
 
@@ -140,7 +140,7 @@ impl Tidy {
         Ok(())
     }
 
-    fn is_over(&self, now: UnixMillis) -> bool {
+    fn exceeds_limits(&self, now: UnixMillis) -> bool {
         let bytes: u64 = self.marks.iter().map(|(_, mark)| mark.bytes).sum();
         let oldest = self.marks.front().map(|(_, mark)| mark.closed);
         let age = oldest.map_or(0, |closed| now.get().saturating_sub(closed.get()));

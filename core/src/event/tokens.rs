@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{WatchLeases, watch::lies_under};
+use super::{WatchLeases, watch::is_under_prefix};
 use crate::{
     barrier::TokenHash,
-    state::{About, Event},
-    token::{Context, Handle, TokenError, identify, is_allowed, live},
+    state::{Event, EventSubject},
+    token::{Context, TokenError, TokenHandle, find_by_hash, identify, is_allowed},
     types::TokenId,
 };
 
@@ -16,14 +16,14 @@ use crate::{
 #[derive(Debug)]
 pub struct WatchedTokens {
     action: WatchLeases,
-    tokens: Vec<Token>,
+    tokens: Vec<WatchedToken>,
     /// Maps a token hash to the positions to recheck when that token terminates: the token itself,
     /// and its descendants at the time the watch was opened.
-    concerned: BTreeMap<TokenHash, Vec<u32>>,
+    affected: BTreeMap<TokenHash, Vec<u32>>,
     /// Notices that have not been delivered yet.
     notices: Vec<(u32, TokenNotice)>,
     /// Positions that were already checked against the current state.
-    fresh: BTreeSet<u32>,
+    checked: BTreeSet<u32>,
     /// Next position in the round-robin check.
     next: usize,
     /// Whether the state that is being read may be stale.
@@ -31,10 +31,10 @@ pub struct WatchedTokens {
 }
 
 #[derive(Debug)]
-struct Token {
+struct WatchedToken {
     /// `None` once the token is no longer valid.
-    handle: Option<Handle>,
-    shows_leases: bool,
+    handle: Option<TokenHandle>,
+    delivers_leases: bool,
 }
 
 /// A status change of a watched token.
@@ -53,7 +53,7 @@ impl WatchedTokens {
     /// Fails if the state cannot be read.
     pub fn open(
         context: Context<'_>,
-        asked: &WatchLeases,
+        request: &WatchLeases,
         ids: &[Option<TokenId>],
     ) -> Result<Self, TokenError> {
         let mut watched = Self {
@@ -61,12 +61,12 @@ impl WatchedTokens {
                 accessor: None,
                 readable: false,
                 names_tokens: false,
-                ..asked.clone()
+                ..request.clone()
             },
             tokens: Vec::with_capacity(ids.len()),
-            concerned: BTreeMap::new(),
+            affected: BTreeMap::new(),
             notices: Vec::new(),
-            fresh: BTreeSet::new(),
+            checked: BTreeSet::new(),
             next: 0,
             is_unconfirmed: false,
         };
@@ -80,24 +80,24 @@ impl WatchedTokens {
                 let entry = caller.entry();
                 // A batch token records only its parent, which records the remaining ancestors.
                 let parent = match entry.ancestors().last() {
-                    Some(parent) if entry.is_batch() => live(context, parent)?,
+                    Some(parent) if entry.is_batch() => find_by_hash(context, parent)?,
                     _ => None,
                 };
-                let above = parent.iter().flat_map(|parent| parent.ancestors());
-                let ancestors = entry.ancestors().iter().chain(above);
+                let parent_ancestors = parent.iter().flat_map(|parent| parent.ancestors());
+                let ancestors = entry.ancestors().iter().chain(parent_ancestors);
                 for hash in ancestors.chain([entry.hash()]) {
-                    watched.concerned.entry(*hash).or_default().push(position);
+                    watched.affected.entry(*hash).or_default().push(position);
                 }
             }
-            watched.tokens.push(Token {
-                handle: found.map(|caller| Handle::of(caller.entry())),
-                shows_leases: true,
+            watched.tokens.push(WatchedToken {
+                handle: found.map(|caller| TokenHandle::new(caller.entry())),
+                delivers_leases: true,
             });
             match watched.tokens.last() {
-                Some(Token { handle: None, .. }) => {
+                Some(WatchedToken { handle: None, .. }) => {
                     watched.notices.push((position, TokenNotice::Ended));
                 }
-                _ => watched.look(context, position)?,
+                _ => watched.recheck(context, position)?,
             }
         }
         Ok(watched)
@@ -106,21 +106,23 @@ impl WatchedTokens {
     /// Starts to read a new state. On an unconfirmed one, a token that seems invalid or denied causes
     /// an error instead of a notice, and the caller must retry on a confirmed state.
     pub fn begin(&mut self, is_confirmed: bool) {
-        self.fresh.clear();
+        self.checked.clear();
         self.is_unconfirmed = !is_confirmed;
     }
 
     /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.
-    pub fn may_show(&self, event: &Event) -> bool {
-        match &event.about {
-            About::Prefix(path) => path.as_str().split('/').next() == Some("auth"),
-            About::Lease(_) => self.action.admits(event) && self.knows(event),
-            About::Token(_) => self.knows(event),
+    pub fn may_match(&self, event: &Event) -> bool {
+        match &event.subject {
+            EventSubject::Prefix(path) => path.as_str().split('/').next() == Some("auth"),
+            EventSubject::Lease(_) => {
+                self.action.accepts_kind(event) && self.affects_watched_token(event)
+            }
+            EventSubject::Token(_) => self.affects_watched_token(event),
         }
     }
 
-    fn knows(&self, event: &Event) -> bool {
-        (event.token).is_some_and(|hash| self.concerned.contains_key(&hash))
+    fn affects_watched_token(&self, event: &Event) -> bool {
+        (event.token).is_some_and(|hash| self.affected.contains_key(&hash))
     }
 
     /// Rechecks the tokens that the event affects, and returns whether it is a lease event to
@@ -128,40 +130,40 @@ impl WatchedTokens {
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub fn shows(&mut self, context: Context<'_>, event: &Event) -> Result<bool, TokenError> {
-        if !self.may_show(event) {
+    pub fn matches(&mut self, context: Context<'_>, event: &Event) -> Result<bool, TokenError> {
+        if !self.may_match(event) {
             return Ok(false);
         }
-        let concerned = match (&event.about, event.token) {
+        let affected = match (&event.subject, event.token) {
             // A prefix revocation invalidates every token issued under it, so recheck all.
-            (About::Prefix(_), _) => (0..).take(self.tokens.len()).collect(),
-            (_, Some(hash)) => self.concerned.get(&hash).cloned().unwrap_or_default(),
+            (EventSubject::Prefix(_), _) => (0..).take(self.tokens.len()).collect(),
+            (_, Some(hash)) => self.affected.get(&hash).cloned().unwrap_or_default(),
             _ => Vec::new(),
         };
-        let mut is_shown = false;
-        for position in concerned {
-            self.look(context, position)?;
+        let mut is_match = false;
+        for position in affected {
+            self.recheck(context, position)?;
             let token = self.tokens.get(position as usize);
-            is_shown |= token.is_some_and(|token| {
+            is_match |= token.is_some_and(|token| {
                 let handle = token.handle.as_ref();
-                token.shows_leases && handle.is_some_and(|own| Some(*own.hash()) == event.token)
+                token.delivers_leases && handle.is_some_and(|own| Some(*own.hash()) == event.token)
             });
         }
-        let About::Lease(id) = &event.about else {
+        let EventSubject::Lease(id) = &event.subject else {
             return Ok(false);
         };
         let prefix = self.action.prefix.as_ref();
-        Ok(is_shown && prefix.is_none_or(|prefix| lies_under(id.path(), prefix)))
+        Ok(is_match && prefix.is_none_or(|prefix| is_under_prefix(id.path(), prefix)))
     }
 
     /// Rechecks the next `count` tokens in round-robin order.
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub fn look_at_next(&mut self, context: Context<'_>, count: usize) -> Result<(), TokenError> {
+    pub fn recheck_next(&mut self, context: Context<'_>, count: usize) -> Result<(), TokenError> {
         for _ in 0..count.min(self.tokens.len()) {
             let position = u32::try_from(self.next).unwrap_or_default();
-            self.look(context, position)?;
+            self.recheck(context, position)?;
             self.next = (self.next + 1) % self.tokens.len();
         }
         Ok(())
@@ -178,20 +180,20 @@ impl WatchedTokens {
     }
 
     /// Returns and clears the pending notices. After this call, every token can be checked again.
-    pub fn notices(&mut self) -> Vec<(u32, TokenNotice)> {
-        self.fresh.clear();
+    pub fn take_notices(&mut self) -> Vec<(u32, TokenNotice)> {
+        self.checked.clear();
         std::mem::take(&mut self.notices)
     }
 
     /// Checks that a token is valid and authorized, at most once per state.
-    fn look(&mut self, context: Context<'_>, position: u32) -> Result<(), TokenError> {
+    fn recheck(&mut self, context: Context<'_>, position: u32) -> Result<(), TokenError> {
         let Some(token) = self.tokens.get_mut(position as usize) else {
             return Ok(());
         };
         let Some(handle) = token
             .handle
             .as_ref()
-            .filter(|_| self.fresh.insert(position))
+            .filter(|_| self.checked.insert(position))
         else {
             return Ok(());
         };
@@ -204,13 +206,13 @@ impl WatchedTokens {
             Some(entry) => {
                 // A denial is not final, because the token's policies may change again.
                 let is_allowed = is_allowed(context, &entry, &self.action)?;
-                if token.shows_leases && !is_allowed {
+                if token.delivers_leases && !is_allowed {
                     if self.is_unconfirmed {
                         return Err(TokenError::InvalidToken);
                     }
                     self.notices.push((position, TokenNotice::Denied));
                 }
-                token.shows_leases = is_allowed;
+                token.delivers_leases = is_allowed;
             }
         }
         Ok(())

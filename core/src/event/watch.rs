@@ -6,8 +6,10 @@ use crate::{
     identity,
     lease::{self, LeaseError},
     policy::Operation,
-    state::{About, Event, EventKind},
-    token::{self, Action, Context, Denied, Permit, RequiredAccess, Target, TokenError},
+    state::{Event, EventKind, EventSubject},
+    token::{
+        self, Action, Context, MissingPrivilege, Permit, RequiredAccess, TokenError, TokenTarget,
+    },
     types::{Accessor, EntityId, Path, PolicySet, Secret},
 };
 
@@ -29,7 +31,7 @@ pub struct WatchLeases {
 
 impl WatchLeases {
     /// Returns whether the watch requests events of this kind.
-    pub(super) fn admits(&self, event: &Event) -> bool {
+    pub(super) fn accepts_kind(&self, event: &Event) -> bool {
         !self.ends_only || matches!(event.kind, EventKind::Expired | EventKind::Revoked)
     }
 }
@@ -44,35 +46,35 @@ impl Action for WatchLeases {
         match self {
             Self {
                 names_tokens: true, ..
-            } => access.of_everybody(),
+            } => access.allow_any_token(),
             Self { readable: true, .. } => access,
-            _ => access.or_at("sys/leases/watch-self"),
+            _ => access.with_fallback_path("sys/leases/watch-self"),
         }
     }
 }
 
 /// Selects the events that an open watch delivers.
 #[derive(Clone, Debug)]
-pub struct Watched {
+pub struct WatchFilter {
     prefix: Option<Path>,
     ends_only: bool,
     /// `None` selects all tokens.
-    token: Option<Token>,
+    token: Option<FilterToken>,
     /// Whether the watch covers other tokens' leases, which requires `sudo`.
-    foreign: bool,
+    covers_other_tokens: bool,
     /// If set, only leases whose payload these policies, plus the entity's, allow the caller to
     /// read.
     readable_by: Option<(PolicySet, Option<EntityId>)>,
 }
 
 #[derive(Clone, Debug)]
-struct Token {
+struct FilterToken {
     hash: TokenHash,
     /// The token's ancestors when the watch was opened.
     ancestors: Vec<TokenHash>,
 }
 
-impl Watched {
+impl WatchFilter {
     /// Creates the filter for a watch request.
     ///
     /// # Errors
@@ -89,19 +91,20 @@ impl Watched {
                 prefix: action.prefix.clone(),
                 ends_only: action.ends_only,
                 token: None,
-                foreign: false,
+                covers_other_tokens: false,
                 readable_by: Some((own.record().policies.clone(), own.record().entity)),
             });
         }
         let is_own = |accessor: &Accessor| own.record().accessor.as_ref() == Some(accessor);
-        let (token, foreign) = match &action.accessor {
+        let (token, covers_other_tokens) = match &action.accessor {
             Some(accessor) if !is_own(accessor) => {
                 if !permit.has_sudo() {
-                    return Err(
-                        TokenError::from(Denied::NoSudo("watch another token's leases")).into(),
-                    );
+                    return Err(TokenError::from(MissingPrivilege::NoSudo(
+                        "watch another token's leases",
+                    ))
+                    .into());
                 }
-                let target = Target::Accessor(accessor.clone());
+                let target = TokenTarget::Accessor(accessor.clone());
                 let entry = token::lookup_target(permit, &target)?;
                 (Some(entry), true)
             }
@@ -111,11 +114,11 @@ impl Watched {
         Ok(Self {
             prefix: action.prefix.clone(),
             ends_only: action.ends_only,
-            token: token.map(|entry| Token {
+            token: token.map(|entry| FilterToken {
                 hash: *entry.hash(),
                 ancestors: entry.record().ancestors.clone(),
             }),
-            foreign,
+            covers_other_tokens,
             readable_by: None,
         })
     }
@@ -124,36 +127,39 @@ impl Watched {
     ///
     /// # Errors
     /// Fails if the watch covers other tokens' leases and the caller has lost `sudo`.
-    pub fn still_allowed(&self, permit: &Permit<'_, WatchLeases>) -> Result<(), TokenError> {
-        match self.foreign && !permit.has_sudo() {
-            true => Err(Denied::NoSudo("watch other tokens' leases").into()),
+    pub fn check_still_allowed(&self, permit: &Permit<'_, WatchLeases>) -> Result<(), TokenError> {
+        match self.covers_other_tokens && !permit.has_sudo() {
+            true => Err(MissingPrivilege::NoSudo("watch other tokens' leases").into()),
             false => Ok(()),
         }
     }
 
     /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.
-    pub fn may_show(&self, event: &Event) -> bool {
+    pub fn may_match(&self, event: &Event) -> bool {
         if self.ends_only && !matches!(event.kind, EventKind::Expired | EventKind::Revoked) {
             return false;
         }
-        let everywhere = self.prefix.is_none();
+        let all_paths = self.prefix.is_none();
         let under = |holds: &dyn Fn(&Path) -> bool| self.prefix.as_ref().is_none_or(holds);
-        match (&event.about, &self.token) {
+        match (&event.subject, &self.token) {
             // Each affected lease gets its own event.
-            (About::Prefix(_) | About::Token(_), _) if self.readable_by.is_some() => false,
-            (About::Lease(id), token) => {
-                let is_of = |token: &Token| event.token == Some(token.hash);
-                token.as_ref().is_none_or(is_of) && under(&|prefix| lies_under(id.path(), prefix))
+            (EventSubject::Prefix(_) | EventSubject::Token(_), _) if self.readable_by.is_some() => {
+                false
             }
-            (About::Prefix(revoked), None) => {
-                under(&|prefix| lies_under(revoked, prefix) || lies_under(prefix, revoked))
+            (EventSubject::Lease(id), token) => {
+                let is_owner = |token: &FilterToken| event.token == Some(token.hash);
+                token.as_ref().is_none_or(is_owner)
+                    && under(&|prefix| is_under_prefix(id.path(), prefix))
             }
+            (EventSubject::Prefix(revoked), None) => under(&|prefix| {
+                is_under_prefix(revoked, prefix) || is_under_prefix(prefix, revoked)
+            }),
             // Each of the token's affected leases gets its own event.
-            (About::Prefix(_), Some(_)) => false,
-            (About::Token(_), None) => everywhere,
-            (About::Token(_), Some(token)) => event
-                .token
-                .is_some_and(|ended| ended == token.hash || token.ancestors.contains(&ended)),
+            (EventSubject::Prefix(_), Some(_)) => false,
+            (EventSubject::Token(_), None) => all_paths,
+            (EventSubject::Token(_), Some(token)) => event.token.is_some_and(|terminated| {
+                terminated == token.hash || token.ancestors.contains(&terminated)
+            }),
         }
     }
 
@@ -161,20 +167,22 @@ impl Watched {
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub fn shows(&self, context: Context<'_>, event: &Event) -> Result<bool, TokenError> {
-        if !self.may_show(event) {
+    pub fn matches(&self, context: Context<'_>, event: &Event) -> Result<bool, TokenError> {
+        if !self.may_match(event) {
             return Ok(false);
         }
-        if let (Some((policies, entity)), About::Lease(id)) = (&self.readable_by, &event.about) {
-            let entity = identity::of_token(context, *entity)?;
+        if let (Some((policies, entity)), EventSubject::Lease(id)) =
+            (&self.readable_by, &event.subject)
+        {
+            let entity = identity::read_optional(context, *entity)?;
             let acls = &context.cache.acls;
-            let acl = acls.of(context.view, policies, entity.as_ref(), context.now)?;
+            let acl = acls.acl_for(context.view, policies, entity.as_ref(), context.now)?;
             return Ok(lease::is_readable(&acl, id));
         }
-        match (&event.about, &self.token) {
+        match (&event.subject, &self.token) {
             // The token may have been orphaned since the watch was opened, and still be valid.
-            (About::Token(_), Some(token)) if event.token != Some(token.hash) => {
-                Ok(token::live(context, &token.hash)?.is_none())
+            (EventSubject::Token(_), Some(token)) if event.token != Some(token.hash) => {
+                Ok(token::find_by_hash(context, &token.hash)?.is_none())
             }
             _ => Ok(true),
         }
@@ -190,18 +198,18 @@ impl Watched {
         context: Context<'_>,
         event: &Event,
     ) -> Result<Option<Secret<Vec<u8>>>, LeaseError> {
-        let About::Lease(id) = &event.about else {
+        let EventSubject::Lease(id) = &event.subject else {
             return Ok(None);
         };
         if self.readable_by.is_none() || event.kind != EventKind::Granted {
             return Ok(None);
         }
-        lease::payload_of(context, id)
+        lease::find_payload(context, id)
     }
 }
 
 /// Returns whether `path` equals `prefix` or is under it, comparing whole segments.
-pub(super) fn lies_under(path: &Path, prefix: &Path) -> bool {
+pub(super) fn is_under_prefix(path: &Path, prefix: &Path) -> bool {
     let rest = path.as_str().strip_prefix(prefix.as_str());
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -15,7 +15,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    pub const fn at(&self) -> Position {
+    pub const fn position(&self) -> Position {
         self.at
     }
 
@@ -57,8 +57,8 @@ impl<'t> Cursor<'t> {
         found
     }
 
-    pub fn take_while(&mut self, wanted: impl Fn(char) -> bool) -> &'t str {
-        let end = self.rest.find(|c| !wanted(c)).unwrap_or(self.rest.len());
+    pub fn take_while(&mut self, predicate: impl Fn(char) -> bool) -> &'t str {
+        let end = self.rest.find(|c| !predicate(c)).unwrap_or(self.rest.len());
         self.take(end)
     }
 

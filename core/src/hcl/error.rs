@@ -41,7 +41,7 @@ impl SyntaxErrorKind {
 
     /// Returns the error for a character that cannot start a token. Editors and web pages often
     /// substitute look-alike characters, so those get specific hints.
-    pub(super) const fn of_character(c: char) -> Self {
+    pub(super) const fn unexpected_character(c: char) -> Self {
         Self::Character(match c {
             '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{ab}' | '\u{bb}' | '\u{2018}'
             | '\u{2019}' => "unexpected typographic quote; use \"",

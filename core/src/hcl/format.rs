@@ -31,10 +31,10 @@ impl Printer {
         }
     }
 
-    fn comments(&mut self, comments: &[Comment], first: bool, apart: bool) {
-        for (at, comment) in comments.iter().enumerate() {
-            let begins = at == 0;
-            if !(first && begins) && (comment.blank_before || apart && begins) {
+    fn comments(&mut self, comments: &[Comment], first: bool, separate: bool) {
+        for (index, comment) in comments.iter().enumerate() {
+            let is_start = index == 0;
+            if !(first && is_start) && (comment.blank_before || separate && is_start) {
                 self.out.push('\n');
             }
             self.line_start();
@@ -44,8 +44,8 @@ impl Printer {
     }
 
     /// Writes the trailing comments and ends the line.
-    fn line_end(&mut self, behind: &[Comment]) {
-        for comment in behind {
+    fn line_end(&mut self, trailing: &[Comment]) {
+        for comment in trailing {
             self.out.push(' ');
             self.out.push_str(&comment.text);
         }
@@ -53,19 +53,19 @@ impl Printer {
     }
 
     fn items(&mut self, items: &[Item], comments: &[Comment]) {
-        for (at, item) in items.iter().enumerate() {
-            let (first, notes) = (at == 0, &item.notes);
+        for (index, item) in items.iter().enumerate() {
+            let (first, trivia) = (index == 0, &item.trivia);
             // Top-level items are always separated by a blank line. Nested items keep the author's
             // spacing.
-            let apart = self.depth == 0;
-            self.comments(&notes.before, first, apart);
-            let begins = notes.before.is_empty();
-            if notes.blank_before && !(first && begins) || apart && begins && !first {
+            let separate = self.depth == 0;
+            self.comments(&trivia.before, first, separate);
+            let is_start = trivia.before.is_empty();
+            if trivia.blank_before && !(first && is_start) || separate && is_start && !first {
                 self.out.push('\n');
             }
             self.line_start();
             self.item(item);
-            self.line_end(&notes.behind);
+            self.line_end(&trivia.trailing);
         }
         self.comments(comments, items.is_empty(), self.depth == 0);
     }
@@ -77,8 +77,8 @@ impl Printer {
             self.out.push_str(&label.raw);
         }
         // `a {}` and `a = {}` are equivalent. Unlabeled blocks use the second form.
-        let rule = !item.labels.is_empty();
-        self.out.push_str(if rule { " " } else { " = " });
+        let has_labels = !item.labels.is_empty();
+        self.out.push_str(if has_labels { " " } else { " = " });
         self.node(&item.node);
     }
 
@@ -106,10 +106,10 @@ impl Printer {
 
     /// Writes a list, on one line unless it contains a comment or a heredoc.
     fn list(&mut self, elements: &[Element], comments: &[Comment]) {
-        if comments.is_empty() && elements.iter().all(is_bare) {
+        if comments.is_empty() && elements.iter().all(fits_inline) {
             self.out.push('[');
-            for (at, element) in elements.iter().enumerate() {
-                self.out.push_str(if at == 0 { "" } else { ", " });
+            for (index, element) in elements.iter().enumerate() {
+                self.out.push_str(if index == 0 { "" } else { ", " });
                 self.node(&element.node);
             }
             self.out.push(']');
@@ -117,17 +117,17 @@ impl Printer {
         }
         self.out.push_str("[\n");
         self.depth += 1;
-        for (at, element) in elements.iter().enumerate() {
-            let notes = &element.notes;
-            self.comments(&notes.before, at == 0, false);
+        for (index, element) in elements.iter().enumerate() {
+            let trivia = &element.trivia;
+            self.comments(&trivia.before, index == 0, false);
             self.line_start();
             self.node(&element.node);
-            if notes.ends_line {
+            if trivia.ends_line {
                 self.out.push('\n');
                 self.line_start();
             }
             self.out.push(',');
-            self.line_end(&notes.behind);
+            self.line_end(&trivia.trailing);
         }
         self.comments(comments, elements.is_empty(), false);
         self.depth -= 1;
@@ -136,7 +136,7 @@ impl Printer {
     }
 }
 
-fn is_bare(element: &Element) -> bool {
-    let notes = &element.notes;
-    notes.before.is_empty() && notes.behind.is_empty() && !notes.ends_line
+fn fits_inline(element: &Element) -> bool {
+    let trivia = &element.trivia;
+    trivia.before.is_empty() && trivia.trailing.is_empty() && !trivia.ends_line
 }

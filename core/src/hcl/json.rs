@@ -4,7 +4,7 @@
 use super::cursor::Cursor;
 use super::error::{SyntaxError, SyntaxErrorKind as Kind};
 use super::number::number;
-use super::tree::{Document, Element, Item, Node, NodeKind, Notes, Word};
+use super::tree::{Document, Element, Item, Node, NodeKind, Trivia, Word};
 use crate::types::limits::HCL_NESTING_MAX;
 
 pub(super) fn read(text: &str) -> Result<Document, SyntaxError> {
@@ -28,7 +28,7 @@ struct Parser<'t> {
 
 impl Parser<'_> {
     fn expected(&self, what: &'static str) -> SyntaxError {
-        Kind::Expected(what).at(self.cursor.at())
+        Kind::Expected(what).at(self.cursor.position())
     }
 
     /// Skips whitespace and returns the next character without consuming it.
@@ -47,7 +47,7 @@ impl Parser<'_> {
 
     fn node(&mut self, depth: usize) -> Result<Node, SyntaxError> {
         let first = self.peek();
-        let at = self.cursor.at();
+        let at = self.cursor.position();
         if depth > HCL_NESTING_MAX {
             return Err(Kind::TooDeep.at(at));
         }
@@ -78,7 +78,7 @@ impl Parser<'_> {
                 key,
                 labels: Vec::new(),
                 node,
-                notes: Notes::default(),
+                trivia: Trivia::default(),
             });
             if !self.eat(',') && self.peek() != Some('}') {
                 return Err(self.expected("\",\" or \"}\""));
@@ -92,8 +92,8 @@ impl Parser<'_> {
         let mut elements = Vec::new();
         while !self.eat(']') {
             let node = self.node(depth + 1)?;
-            let notes = Notes::default();
-            elements.push(Element { node, notes });
+            let trivia = Trivia::default();
+            elements.push(Element { node, trivia });
             if !self.eat(',') && self.peek() != Some(']') {
                 return Err(self.expected("\",\" or \"]\""));
             }
@@ -102,15 +102,17 @@ impl Parser<'_> {
     }
 
     fn number(&mut self) -> Result<NodeKind, SyntaxError> {
-        let wrong = self.expected("a number");
-        let part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
-        let text = self.cursor.take_while(part);
+        let error = self.expected("a number");
+        let is_number_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
+        let text = self.cursor.take_while(is_number_char);
         let digits = text.strip_prefix('-').unwrap_or(text);
         let mut bytes = digits.bytes();
         // Reject HCL's octal and hexadecimal forms, which are not valid JSON.
-        let based = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'x' | b'X');
-        if bytes.next() == Some(b'0') && bytes.next().is_some_and(based) || number(text).is_none() {
-            return Err(wrong);
+        let marks_radix = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'x' | b'X');
+        if bytes.next() == Some(b'0') && bytes.next().is_some_and(marks_radix)
+            || number(text).is_none()
+        {
+            return Err(error);
         }
         Ok(NodeKind::Number(text.to_owned()))
     }
@@ -126,17 +128,19 @@ impl Parser<'_> {
             }
         }
         match self.cursor.peek() {
-            Some(c) if !c.is_alphanumeric() => Err(Kind::of_character(c).at(self.cursor.at())),
+            Some(c) if !c.is_alphanumeric() => {
+                Err(Kind::unexpected_character(c).at(self.cursor.position()))
+            }
             _ => Err(self.expected("a value")),
         }
     }
 
     fn text(&mut self) -> Result<Word, SyntaxError> {
-        let (at, start) = (self.cursor.at(), self.cursor.rest());
+        let (at, start) = (self.cursor.position(), self.cursor.rest());
         self.cursor.next();
         let mut text = String::new();
         loop {
-            let here = self.cursor.at();
+            let here = self.cursor.position();
             match self.cursor.next() {
                 None | Some('\n') => return Err(Kind::Unterminated("string").at(at)),
                 Some('"') => break,
@@ -152,7 +156,7 @@ impl Parser<'_> {
     }
 
     fn escape(&mut self) -> Result<char, SyntaxError> {
-        let bad = Kind::Escape.at(self.cursor.at());
+        let error = Kind::Escape.at(self.cursor.position());
         let found = match self.cursor.next() {
             Some(c @ ('"' | '\\' | '/')) => Some(c),
             Some('b') => Some('\u{8}'),
@@ -163,7 +167,7 @@ impl Parser<'_> {
             Some('u') => self.unicode(),
             _ => None,
         };
-        found.ok_or(bad)
+        found.ok_or(error)
     }
 
     /// Parses the four hexadecimal digits of a `\u` escape, or a surrogate pair of two escapes.

@@ -12,7 +12,7 @@ pub(super) enum TokenKind {
     Heredoc(Word),
     Number(String),
     /// One of `{ } [ ] = ,`
-    Mark(char),
+    Punct(char),
     End,
 }
 
@@ -26,14 +26,14 @@ pub(super) struct Token {
 pub(super) struct Lexer<'t> {
     cursor: Cursor<'t>,
     /// The line on which the previous token or comment ended. `None` at the start of the input.
-    ended: Option<u32>,
+    last_line: Option<u32>,
 }
 
 impl<'t> Lexer<'t> {
     pub fn new(text: &'t str) -> Self {
         Self {
             cursor: Cursor::new(text),
-            ended: None,
+            last_line: None,
         }
     }
 
@@ -51,9 +51,9 @@ impl<'t> Lexer<'t> {
             }
         }
         let blank_before = self.blank_before();
-        let at = self.cursor.at();
-        let kind = self.kind()?;
-        self.ended = Some(self.cursor.at().line);
+        let at = self.cursor.position();
+        let kind = self.token_kind()?;
+        self.last_line = Some(self.cursor.position().line);
         Ok(Token {
             kind,
             at,
@@ -63,20 +63,19 @@ impl<'t> Lexer<'t> {
     }
 
     fn blank_before(&self) -> bool {
-        let line = self.cursor.at().line;
-        self.ended.is_some_and(|ended| line > ended + 1)
+        let line = self.cursor.position().line;
+        self.last_line.is_some_and(|last_line| line > last_line + 1)
     }
 
     fn comment(&mut self) -> Result<Option<Comment>, SyntaxError> {
-        let (at, blank_before) = (self.cursor.at(), self.blank_before());
+        let (at, blank_before) = (self.cursor.position(), self.blank_before());
         let rest = self.cursor.rest();
         let text = if rest.starts_with('#') || rest.starts_with("//") {
             let text = self.cursor.take_while(|c| c != '\n').trim_end();
             // With CR-only line endings, the rest of the file would silently become a comment.
             if text.contains('\r') {
-                let advice =
-                    "unsupported CR line ending; save the file with LF or CRLF line endings";
-                return Err(Kind::Character(advice).at(at));
+                let hint = "unsupported CR line ending; save the file with LF or CRLF line endings";
+                return Err(Kind::Character(hint).at(at));
             }
             text
         } else if rest.starts_with("/*") {
@@ -88,8 +87,8 @@ impl<'t> Lexer<'t> {
         } else {
             return Ok(None);
         };
-        let same_line = self.ended == Some(at.line);
-        self.ended = Some(self.cursor.at().line);
+        let same_line = self.last_line == Some(at.line);
+        self.last_line = Some(self.cursor.position().line);
         Ok(Some(Comment {
             text: unix_lines(text),
             same_line,
@@ -97,20 +96,21 @@ impl<'t> Lexer<'t> {
         }))
     }
 
-    fn kind(&mut self) -> Result<TokenKind, SyntaxError> {
-        let at = self.cursor.at();
+    fn token_kind(&mut self) -> Result<TokenKind, SyntaxError> {
+        let at = self.cursor.position();
         let Some(first) = self.cursor.peek() else {
             return Ok(TokenKind::End);
         };
         match first {
             '{' | '}' | '[' | ']' | '=' | ',' => {
                 self.cursor.take(1);
-                Ok(TokenKind::Mark(first))
+                Ok(TokenKind::Punct(first))
             }
             '"' => self.text().map(TokenKind::Text),
             '-' | '.' | '0'..='9' => {
-                let part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
-                let text = self.cursor.take_while(part);
+                let is_token_char =
+                    |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
+                let text = self.cursor.take_while(is_token_char);
                 if number(text).is_none() {
                     let kind = Kind::Expected("a number (other values must be in double quotes)");
                     return Err(kind.at(at));
@@ -118,8 +118,8 @@ impl<'t> Lexer<'t> {
                 Ok(TokenKind::Number(text.to_owned()))
             }
             c if c == '_' || c.is_alphabetic() => {
-                let part = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
-                let word = self.cursor.take_while(part).to_owned();
+                let is_token_char = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
+                let word = self.cursor.take_while(is_token_char).to_owned();
                 Ok(TokenKind::Ident(Word {
                     raw: word.clone(),
                     text: word,
@@ -127,13 +127,13 @@ impl<'t> Lexer<'t> {
                 }))
             }
             '<' if self.cursor.rest().starts_with("<<") => self.heredoc().map(TokenKind::Heredoc),
-            c => Err(Kind::of_character(c).at(at)),
+            c => Err(Kind::unexpected_character(c).at(at)),
         }
     }
 
     /// Lexes a quoted, single-line string.
     fn text(&mut self) -> Result<Word, SyntaxError> {
-        let (at, start) = (self.cursor.at(), self.cursor.rest());
+        let (at, start) = (self.cursor.position(), self.cursor.rest());
         let unterminated = || Kind::Unterminated("string").at(at);
         self.cursor.take(1);
         let mut text = String::new();
@@ -144,7 +144,7 @@ impl<'t> Lexer<'t> {
                 '\\' => text.push(self.escape()?),
                 '$' if self.cursor.peek() == Some('{') => {
                     text.push('$');
-                    self.braces(&mut text).ok_or_else(unterminated)?;
+                    self.interpolation(&mut text).ok_or_else(unterminated)?;
                 }
                 c => text.push(c),
             }
@@ -155,28 +155,28 @@ impl<'t> Lexer<'t> {
 
     /// Copies a `${...}` interpolation verbatim, including quotes, escapes and newlines. Other
     /// programs expand it.
-    fn braces(&mut self, text: &mut String) -> Option<()> {
-        let mut open = 0_usize;
+    fn interpolation(&mut self, text: &mut String) -> Option<()> {
+        let mut depth = 0_usize;
         loop {
             let c = self.cursor.next()?;
             text.push(c);
             match c {
-                '{' => open += 1,
-                '}' if open <= 1 => return Some(()),
-                '}' => open -= 1,
+                '{' => depth += 1,
+                '}' if depth <= 1 => return Some(()),
+                '}' => depth -= 1,
                 _ => {}
             }
         }
     }
 
     fn escape(&mut self) -> Result<char, SyntaxError> {
-        let bad = Kind::Escape.at(self.cursor.at());
+        let error = Kind::Escape.at(self.cursor.position());
         let digits = |cursor: &mut Cursor<'_>, count, base| {
             let code = cursor.digits(count, base).and_then(char::from_u32);
-            code.ok_or(bad)
+            code.ok_or(error)
         };
         // A non-ASCII byte escape would not be valid UTF-8.
-        let ascii = |c: char| Some(c).filter(char::is_ascii).ok_or(bad);
+        let ascii = |c: char| Some(c).filter(char::is_ascii).ok_or(error);
         if self.cursor.peek().is_some_and(|c| c.is_digit(8)) {
             return digits(&mut self.cursor, 3, 8).and_then(ascii);
         }
@@ -192,26 +192,26 @@ impl<'t> Lexer<'t> {
             Some('x') => digits(&mut self.cursor, 2, 16).and_then(ascii),
             Some('u') => digits(&mut self.cursor, 4, 16),
             Some('U') => digits(&mut self.cursor, 8, 16),
-            _ => Err(bad),
+            _ => Err(error),
         }
     }
 
     /// Lexes the lines between `<<END` and `END`, keeping their newlines. `<<-END` strips the
     /// closing line's indentation if every line has it.
     fn heredoc(&mut self) -> Result<Word, SyntaxError> {
-        let (at, start) = (self.cursor.at(), self.cursor.rest());
+        let (at, start) = (self.cursor.position(), self.cursor.rest());
         self.cursor.take(2);
         let indented = self.cursor.eat("-");
-        let mark = self.cursor.take_while(|c| c == '_' || c.is_alphanumeric());
+        let delimiter = self.cursor.take_while(|c| c == '_' || c.is_alphanumeric());
         let line_end = self.cursor.eat("\n") || self.cursor.eat("\r\n");
-        if mark.is_empty() || !line_end {
+        if delimiter.is_empty() || !line_end {
             let kind = Kind::Expected("a delimiter after \"<<\", followed by a newline");
             return Err(kind.at(at));
         }
         let mut lines: Vec<&str> = Vec::new();
         let indentation = loop {
             let line = self.cursor.take_while(|c| c != '\n').trim_end_matches('\r');
-            if let Some(indentation) = line.strip_suffix(mark)
+            if let Some(indentation) = line.strip_suffix(delimiter)
                 && indentation.trim().is_empty()
             {
                 break indentation;
@@ -221,8 +221,8 @@ impl<'t> Lexer<'t> {
             }
             lines.push(line);
         };
-        let all_have_it = lines.iter().all(|line| line.starts_with(indentation));
-        let skipped = if indented && all_have_it {
+        let all_indented = lines.iter().all(|line| line.starts_with(indentation));
+        let skipped = if indented && all_indented {
             indentation.len()
         } else {
             0

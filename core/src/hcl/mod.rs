@@ -19,7 +19,7 @@ mod tests;
 pub use error::{SyntaxError, SyntaxErrorKind};
 pub use format::format;
 pub use number::{Scalar, number};
-pub use tree::{Block, Comment, Document, Element, Item, Node, NodeKind, Notes, Position, Word};
+pub use tree::{Block, Comment, Document, Element, Item, Node, NodeKind, Position, Trivia, Word};
 
 /// Parses `text` as JSON if it starts with `{`, and otherwise as HCL. Ignores a leading byte order
 /// mark and trailing NUL or Ctrl-Z characters, which some editors add.
@@ -27,7 +27,7 @@ pub use tree::{Block, Comment, Document, Element, Item, Node, NodeKind, Notes, P
 /// # Errors
 /// Returns the first syntax error and its position.
 pub fn read(text: &str) -> Result<Document, SyntaxError> {
-    let text = bare(text);
+    let text = strip_editor_artifacts(text);
     if is_json(text) {
         json::read(text)
     } else {
@@ -37,10 +37,10 @@ pub fn read(text: &str) -> Result<Document, SyntaxError> {
 
 /// Returns whether [`read`] would parse `text` as JSON.
 pub fn is_json(text: &str) -> bool {
-    bare(text).trim_start().starts_with('{')
+    strip_editor_artifacts(text).trim_start().starts_with('{')
 }
 
-fn bare(text: &str) -> &str {
+fn strip_editor_artifacts(text: &str) -> &str {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     text.trim_end_matches(['\0', '\u{1a}'])
 }

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scalar {
     /// An integer.
-    Whole(i128),
+    Integer(i128),
     /// A finite floating-point number.
     Float(f64),
 }
@@ -22,15 +22,15 @@ pub fn number(text: &str) -> Option<Scalar> {
     let hex = digits
         .strip_prefix("0x")
         .or_else(|| digits.strip_prefix("0X"));
-    let whole = match (hex, digits.strip_prefix('0')) {
+    let integer = match (hex, digits.strip_prefix('0')) {
         (Some(hex), _) => Some(unsigned(hex, 16)?),
         (None, Some(octal)) if !octal.is_empty() && all_digits(octal) => Some(unsigned(octal, 8)?),
         _ if all_digits(digits) => unsigned(digits, 10),
         _ => None,
     };
-    match whole {
-        Some(whole) if negative => Some(Scalar::Whole(-whole)),
-        Some(whole) => Some(Scalar::Whole(whole)),
+    match integer {
+        Some(integer) if negative => Some(Scalar::Integer(-integer)),
+        Some(integer) => Some(Scalar::Integer(integer)),
         None => {
             let float: f64 = text.parse().ok()?;
             float.is_finite().then_some(Scalar::Float(float))
@@ -44,7 +44,8 @@ fn all_digits(text: &str) -> bool {
 
 fn unsigned(digits: &str, base: u32) -> Option<i128> {
     // `from_str_radix` would accept a second sign.
-    let good = !digits.is_empty() && digits.chars().all(|c| c.is_digit(base));
-    good.then(|| i128::from_str_radix(digits, base).ok())
+    let is_valid = !digits.is_empty() && digits.chars().all(|c| c.is_digit(base));
+    is_valid
+        .then(|| i128::from_str_radix(digits, base).ok())
         .flatten()
 }

@@ -2,7 +2,7 @@
 
 use super::error::{SyntaxError, SyntaxErrorKind as Kind};
 use super::lexer::{Lexer, Token, TokenKind};
-use super::tree::{Comment, Document, Element, Item, Node, NodeKind, Notes, Word};
+use super::tree::{Comment, Document, Element, Item, Node, NodeKind, Trivia, Word};
 use crate::types::limits::HCL_NESTING_MAX;
 
 pub(super) fn read(text: &str) -> Result<Document, SyntaxError> {
@@ -25,8 +25,8 @@ struct Parser<'t> {
 }
 
 impl Parser<'_> {
-    fn expected(&self, what: &'static str) -> SyntaxError {
-        Kind::Expected(what).at(self.token.at)
+    fn expected(&self, expected: &'static str) -> SyntaxError {
+        Kind::Expected(expected).at(self.token.at)
     }
 
     fn advance(&mut self) -> Result<Token, SyntaxError> {
@@ -34,28 +34,28 @@ impl Parser<'_> {
         Ok(std::mem::replace(&mut self.token, next))
     }
 
-    fn at(&self, mark: char) -> bool {
-        matches!(self.token.kind, TokenKind::Mark(found) if found == mark)
+    fn at_punct(&self, mark: char) -> bool {
+        matches!(self.token.kind, TokenKind::Punct(found) if found == mark)
     }
 
     /// Moves comments from the middle of an item to before it.
-    fn gather(&mut self, notes: &mut Notes) {
-        notes.before.append(&mut self.token.comments);
+    fn hoist_comments(&mut self, trivia: &mut Trivia) {
+        trivia.before.append(&mut self.token.comments);
     }
 
     /// Parses items up to a `}` or the end of input, which it does not consume.
     fn items(&mut self, depth: usize) -> Result<(Vec<Item>, Vec<Comment>), SyntaxError> {
         let mut items: Vec<Item> = Vec::new();
         loop {
-            let notes = self.begin(items.last_mut().map(|item| &mut item.notes));
+            let trivia = self.leading_trivia(items.last_mut().map(|item| &mut item.trivia));
             let key = match &self.token.kind {
-                TokenKind::End | TokenKind::Mark('}') => return Ok((items, notes.before)),
+                TokenKind::End | TokenKind::Punct('}') => return Ok((items, trivia.before)),
                 TokenKind::Ident(_) | TokenKind::Text(_) => self.word()?,
                 _ => return Err(self.expected("a key")),
             };
-            let mut item = self.item(key, notes, depth)?;
-            if self.at(',') {
-                self.comma(&mut item.notes)?;
+            let mut item = self.item(key, trivia, depth)?;
+            if self.at_punct(',') {
+                self.comma(&mut item.trivia)?;
             }
             items.push(item);
         }
@@ -63,29 +63,29 @@ impl Parser<'_> {
 
     /// Collects the comments before the next item or element. Comments on the previous one's last
     /// line are attached to that one instead.
-    fn begin(&mut self, last: Option<&mut Notes>) -> Notes {
+    fn leading_trivia(&mut self, previous: Option<&mut Trivia>) -> Trivia {
         let mut before = std::mem::take(&mut self.token.comments);
-        if let Some(last) = last {
+        if let Some(previous) = previous {
             let split = before
                 .iter()
                 .take_while(|comment| comment.same_line)
                 .count();
             before
                 .drain(..split)
-                .for_each(|comment| last.add_behind(comment));
+                .for_each(|comment| previous.add_trailing(comment));
         }
-        Notes {
+        Trivia {
             before,
-            behind: Vec::new(),
+            trailing: Vec::new(),
             blank_before: self.token.blank_before,
             ends_line: false,
         }
     }
 
-    fn comma(&mut self, notes: &mut Notes) -> Result<(), SyntaxError> {
+    fn comma(&mut self, trivia: &mut Trivia) -> Result<(), SyntaxError> {
         let comma = self.advance()?;
         let comments = comma.comments.into_iter();
-        comments.for_each(|comment| notes.add_behind(comment));
+        comments.for_each(|comment| trivia.add_trailing(comment));
         Ok(())
     }
 
@@ -96,29 +96,29 @@ impl Parser<'_> {
         }
     }
 
-    fn item(&mut self, key: Word, mut notes: Notes, depth: usize) -> Result<Item, SyntaxError> {
+    fn item(&mut self, key: Word, mut trivia: Trivia, depth: usize) -> Result<Item, SyntaxError> {
         let mut labels = Vec::new();
         loop {
-            self.gather(&mut notes);
+            self.hoist_comments(&mut trivia);
             match &self.token.kind {
                 TokenKind::Ident(_) | TokenKind::Text(_) => labels.push(self.word()?),
-                TokenKind::Mark('=') if labels.is_empty() => break,
-                TokenKind::Mark('{') => break,
+                TokenKind::Punct('=') if labels.is_empty() => break,
+                TokenKind::Punct('{') => break,
                 _ if labels.is_empty() => return Err(self.expected("\"=\" or \"{\"")),
                 _ => return Err(self.expected("\"{\"")),
             }
         }
-        if self.at('=') {
+        if self.at_punct('=') {
             self.advance()?;
-            self.gather(&mut notes);
+            self.hoist_comments(&mut trivia);
         }
         let node = self.node(depth)?;
-        notes.ends_line = node.ends_line();
+        trivia.ends_line = node.ends_line();
         Ok(Item {
             key,
             labels,
             node,
-            notes,
+            trivia,
         })
     }
 
@@ -128,14 +128,14 @@ impl Parser<'_> {
             return Err(Kind::TooDeep.at(at));
         }
         let kind = match &self.token.kind {
-            TokenKind::Mark('{') => {
+            TokenKind::Punct('{') => {
                 self.advance()?;
                 let (items, comments) = self.items(depth + 1)?;
                 self.close('}', "\"}\"")?;
                 NodeKind::Object(items, comments)
             }
-            TokenKind::Mark('[') => self.list(depth)?,
-            TokenKind::Mark(_) | TokenKind::End => return Err(self.expected("a value")),
+            TokenKind::Punct('[') => self.list(depth)?,
+            TokenKind::Punct(_) | TokenKind::End => return Err(self.expected("a value")),
             _ => self.scalar()?,
         };
         Ok(Node { at, kind })
@@ -156,30 +156,31 @@ impl Parser<'_> {
         self.advance()?;
         let mut elements: Vec<Element> = Vec::new();
         loop {
-            let mut notes = self.begin(elements.last_mut().map(|element| &mut element.notes));
-            while self.at(',') {
+            let mut trivia =
+                self.leading_trivia(elements.last_mut().map(|element| &mut element.trivia));
+            while self.at_punct(',') {
                 self.advance()?;
-                self.gather(&mut notes);
+                self.hoist_comments(&mut trivia);
             }
-            if self.at(']') {
+            if self.at_punct(']') {
                 self.advance()?;
-                return Ok(NodeKind::List(elements, notes.before));
+                return Ok(NodeKind::List(elements, trivia.before));
             }
             let node = self.node(depth + 1)?;
-            notes.ends_line = node.ends_line();
-            let mut element = Element { node, notes };
-            if self.at(',') {
-                self.comma(&mut element.notes)?;
-            } else if !self.at(']') {
+            trivia.ends_line = node.ends_line();
+            let mut element = Element { node, trivia };
+            if self.at_punct(',') {
+                self.comma(&mut element.trivia)?;
+            } else if !self.at_punct(']') {
                 return Err(self.expected("\",\" or \"]\""));
             }
             elements.push(element);
         }
     }
 
-    fn close(&mut self, mark: char, what: &'static str) -> Result<(), SyntaxError> {
-        if !self.at(mark) {
-            return Err(self.expected(what));
+    fn close(&mut self, mark: char, expected: &'static str) -> Result<(), SyntaxError> {
+        if !self.at_punct(mark) {
+            return Err(self.expected(expected));
         }
         self.advance()?;
         Ok(())

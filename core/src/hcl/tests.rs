@@ -27,7 +27,7 @@ fn node(node_: &Node) -> String {
         NodeKind::Null => "null".into(),
         NodeKind::Bool(value) => value.to_string(),
         NodeKind::Number(raw) => match number(raw) {
-            Some(Scalar::Whole(whole)) => whole.to_string(),
+            Some(Scalar::Integer(whole)) => whole.to_string(),
             Some(Scalar::Float(float)) => format!("{float:?}"),
             None => format!("bad {raw}"),
         },
@@ -41,7 +41,7 @@ fn node(node_: &Node) -> String {
 }
 
 #[test]
-fn what_hcl_can_write() {
+fn parses_hcl_syntax() {
     for (text, expected) in [
         ("a = 1 b = \"x\" c = true", "a=1 b=\"x\" c=true"),
         ("a = 1, b = 2,\n", "a=1 b=2"),
@@ -91,7 +91,7 @@ fn what_hcl_can_write() {
 }
 
 #[test]
-fn json_means_the_same() {
+fn json_parses_to_the_same_tree() {
     for (text, expected) in [
         (
             r#"{"a": 1, "b": "x", "c": true, "d": null}"#,
@@ -141,7 +141,7 @@ fn json_means_the_same() {
 }
 
 #[test]
-fn mistakes_have_a_place_and_say_what_to_do() {
+fn errors_include_a_position_and_a_hint() {
     for (text, expected) in [
         ("a = 1\n  b ? 2", "line 2, column 5: unexpected character"),
         (
@@ -215,13 +215,13 @@ fn mistakes_have_a_place_and_say_what_to_do() {
             "line 1, column 2: expected a key in double quotes",
         ),
     ] {
-        let shown = shape(text);
-        assert!(shown.starts_with(expected), "{text:?}: {shown}");
+        let actual = shape(text);
+        assert!(actual.starts_with(expected), "{text:?}: {actual}");
     }
 }
 
 #[test]
-fn here_documents_stay_whole_when_formatted() {
+fn formatting_preserves_heredocs() {
     for text in [
         "a = <<E\nx\n  y\nE\nb = 1",
         "a { b = <<-E\n  x\n  E\n, # one\n c = 1 }",
@@ -236,7 +236,7 @@ fn here_documents_stay_whole_when_formatted() {
 }
 
 #[test]
-fn no_depth_overflows_the_stack() {
+fn deep_nesting_does_not_overflow_the_stack() {
     for open in ["a {", "{\"a\":", "{\"a\":["] {
         let deep = open.repeat(50_000);
         assert!(shape(&deep).ends_with("levels deep"), "{open}");

@@ -57,7 +57,7 @@ pub struct Item {
     /// The value. A block is represented as an object.
     pub node: Node,
     /// The surrounding comments and spacing.
-    pub notes: Notes,
+    pub trivia: Trivia,
 }
 
 /// A value and its position.
@@ -96,30 +96,30 @@ pub struct Element {
     /// The value.
     pub node: Node,
     /// The surrounding comments and spacing.
-    pub notes: Notes,
+    pub trivia: Trivia,
 }
 
 /// The comments and spacing around an item or list element.
 #[derive(Default)]
-pub struct Notes {
+pub struct Trivia {
     /// Comments on the preceding lines.
     pub before: Vec<Comment>,
     /// Trailing comments on the last line.
-    pub behind: Vec<Comment>,
+    pub trailing: Vec<Comment>,
     /// Whether a blank line immediately precedes the item or element.
     pub blank_before: bool,
     /// See [`Node::ends_line`].
     pub(super) ends_line: bool,
 }
 
-impl Notes {
+impl Trivia {
     /// Attaches a comment that follows the item. It becomes a leading comment if it is on its own
     /// line, or if nothing more can follow on the item's last line.
-    pub(super) fn add_behind(&mut self, comment: Comment) {
+    pub(super) fn add_trailing(&mut self, comment: Comment) {
         let ends_line = |last: &Comment| !last.text.starts_with("/*");
-        let full = self.ends_line || self.behind.last().is_some_and(ends_line);
-        if comment.same_line && !full {
-            self.behind.push(comment);
+        let line_closed = self.ends_line || self.trailing.last().is_some_and(ends_line);
+        if comment.same_line && !line_closed {
+            self.trailing.push(comment);
         } else {
             self.before.push(comment);
         }
@@ -145,14 +145,14 @@ impl Item {
     /// A value that should be a block is not an object.
     pub fn into_blocks(self, labels: usize) -> Result<Vec<Block>, SyntaxError> {
         let mut blocks = Vec::new();
-        unfold(self.labels, self.node, labels, &mut blocks)?;
+        collect_blocks(self.labels, self.node, labels, &mut blocks)?;
         Ok(blocks)
     }
 }
 
 /// Flattens nested lists and objects into `blocks`. Recursion is bounded by the parser's nesting
 /// limit.
-fn unfold(
+fn collect_blocks(
     names: Vec<Word>,
     node: Node,
     labels: usize,
@@ -162,7 +162,7 @@ fn unfold(
     match node.kind {
         NodeKind::List(elements, _) => {
             for element in elements {
-                unfold(
+                collect_blocks(
                     names.iter().map(Word::copy).collect(),
                     element.node,
                     labels,
@@ -180,7 +180,7 @@ fn unfold(
                 let mut names: Vec<Word> = names.iter().map(Word::copy).collect();
                 names.push(item.key);
                 names.extend(item.labels);
-                unfold(names, item.node, labels, blocks)?;
+                collect_blocks(names, item.node, labels, blocks)?;
             }
         }
         _ => return Err(SyntaxErrorKind::Expected("a block: { … }").at(at)),

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use super::{
-    Name,
-    entity::unnamed,
+    EntityLookup,
+    entity::new_entity,
     find, read,
     table::{check_name, save},
 };
 use crate::{
-    mount::Kind,
+    mount::MountKind,
     random::Random,
     state::{AliasRecord, EntityRecord, MountRecord, ReadError, Txn},
     token::{Context, Plan, TokenError},
@@ -46,7 +46,7 @@ impl AliasRecord {
 
 impl EntityRecord {
     /// Replaces the alias that has the same ID, or appends it.
-    fn put(&mut self, alias: AliasRecord) {
+    fn upsert_alias(&mut self, alias: AliasRecord) {
         match self.aliases.iter_mut().find(|other| other.id == alias.id) {
             Some(other) => *other = alias,
             None => self.aliases.push(alias),
@@ -60,15 +60,15 @@ impl EntityRecord {
 /// Fails if storage cannot be read.
 pub fn find_alias(
     context: Context<'_>,
-    name: Name<'_>,
+    name: EntityLookup<'_>,
 ) -> Result<Option<(Arc<EntityRecord>, AliasRecord)>, ReadError> {
-    let is_it = |alias: &&AliasRecord| match name {
-        Name::Entity(_) => false,
-        Name::AliasId(id) => alias.id == id,
-        Name::Alias(mount, name) => alias.mount == mount && alias.name == name,
+    let is_match = |alias: &&AliasRecord| match name {
+        EntityLookup::Entity(_) => false,
+        EntityLookup::AliasId(id) => alias.id == id,
+        EntityLookup::Alias(mount, name) => alias.mount == mount && alias.name == name,
     };
     Ok(find(context, name)?.and_then(|entity| {
-        let alias = entity.aliases.iter().find(is_it)?.clone();
+        let alias = entity.aliases.iter().find(is_match)?.clone();
         Some((entity, alias))
     }))
 }
@@ -84,15 +84,16 @@ pub(crate) fn log_in(
     random: &mut dyn Random,
 ) -> Result<Arc<EntityRecord>, TokenError> {
     check_name("alias", name)?;
-    let (mut entity, alias) = match find_alias(context, Name::Alias(&mount.accessor, name))? {
+    let (mut entity, alias) = match find_alias(context, EntityLookup::Alias(&mount.accessor, name))?
+    {
         Some((entity, alias)) if alias.metadata == metadata => return Ok(entity),
         Some((entity, alias)) => (EntityRecord::clone(&entity), alias),
         None => (
-            unnamed(context, random),
+            new_entity(context, random),
             AliasRecord::new(&mount.accessor, name, context, random),
         ),
     };
-    entity.put(AliasRecord {
+    entity.upsert_alias(AliasRecord {
         metadata,
         updated: context.now,
         ..alias
@@ -113,60 +114,60 @@ pub fn write_alias(
     change: AliasChange,
     random: &mut dyn Random,
 ) -> Result<Plan<(EntityId, AliasId)>, TokenError> {
-    let wrong = |field, problem: &str| Err(TokenError::argument(field, problem));
+    let invalid = |field, problem: &str| Err(TokenError::argument(field, problem));
     let found = match (id, &change.mount, &change.name) {
-        (Some(id), _, _) => match find_alias(context, Name::AliasId(id))? {
-            None => return wrong("id", "no alias has this ID"),
+        (Some(id), _, _) => match find_alias(context, EntityLookup::AliasId(id))? {
+            None => return invalid("id", "no alias has this ID"),
             found => found,
         },
-        (None, Some(mount), Some(name)) => find_alias(context, Name::Alias(mount, name))?,
-        _ => return wrong("name", "an alias requires both name and mount_accessor"),
+        (None, Some(mount), Some(name)) => find_alias(context, EntityLookup::Alias(mount, name))?,
+        _ => return invalid("name", "an alias requires both name and mount_accessor"),
     };
-    let (source, before) = match found {
+    let (source, current) = match found {
         Some((entity, alias)) => (Some(entity), alias),
         None => (None, AliasRecord::new("", "", context, random)),
     };
     let alias = AliasRecord {
-        mount: change.mount.unwrap_or(before.mount),
-        name: change.name.unwrap_or(before.name),
-        custom_metadata: change.custom_metadata.unwrap_or(before.custom_metadata),
+        mount: change.mount.unwrap_or(current.mount),
+        name: change.name.unwrap_or(current.name),
+        custom_metadata: change.custom_metadata.unwrap_or(current.custom_metadata),
         updated: context.now,
-        ..before
+        ..current
     };
     check_name("name", &alias.name)?;
     if !is_auth_method(context, &alias.mount)? {
-        return wrong(
+        return invalid(
             "mount_accessor",
             "invalid mount accessor: no auth method has this accessor",
         );
     }
-    let same_name = find_alias(context, Name::Alias(&alias.mount, &alias.name))?;
+    let same_name = find_alias(context, EntityLookup::Alias(&alias.mount, &alias.name))?;
     if same_name.is_some_and(|(_, other)| other.id != alias.id) {
-        return wrong("name", "another alias at this mount already has this name");
+        return invalid("name", "another alias at this mount already has this name");
     }
     let target = match (change.entity, &source) {
         (Some(id), _) => read(context, &id)?,
         (None, Some(source)) => Some(Arc::clone(source)),
-        (None, None) => Some(Arc::new(unnamed(context, random))),
+        (None, None) => Some(Arc::new(new_entity(context, random))),
     };
     let Some(target) = target else {
-        return wrong("canonical_id", "no entity has this ID");
+        return invalid("canonical_id", "no entity has this ID");
     };
     let mut others = target.aliases.iter().filter(|other| other.id != alias.id);
     if others.any(|other| other.mount == alias.mount) {
-        return wrong(
+        return invalid(
             "canonical_id",
             "the entity already has an alias at this mount",
         );
     }
     let mut txn = Txn::default();
     if let Some(source) = source.filter(|source| source.id != target.id) {
-        let source = without(&source, alias.id);
+        let source = without_alias(&source, alias.id);
         save(context, &mut txn, &source, random)?;
     }
     let response = (target.id, alias.id);
     let mut target = EntityRecord::clone(&target);
-    target.put(alias);
+    target.upsert_alias(alias);
     save(context, &mut txn, &target, random)?;
     Ok(Plan { txn, response })
 }
@@ -181,20 +182,20 @@ pub fn delete_alias(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, TokenError> {
     let mut txn = Txn::default();
-    if let Some((entity, _)) = find_alias(context, Name::AliasId(id))? {
-        save(context, &mut txn, &without(&entity, id), random)?;
+    if let Some((entity, _)) = find_alias(context, EntityLookup::AliasId(id))? {
+        save(context, &mut txn, &without_alias(&entity, id), random)?;
     }
     Ok(Plan { txn, response: () })
 }
 
-fn without(entity: &EntityRecord, alias: AliasId) -> EntityRecord {
+fn without_alias(entity: &EntityRecord, alias: AliasId) -> EntityRecord {
     let mut entity = entity.clone();
     entity.aliases.retain(|other| other.id != alias);
     entity
 }
 
 fn is_auth_method(context: Context<'_>, accessor: &str) -> Result<bool, ReadError> {
-    let mounts = context.cache.mounts.of(context.view)?;
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    Ok(mounts.any(|mount| mount.accessor == accessor && mount.kind() == Kind::Auth))
+    Ok(mounts.any(|mount| mount.accessor == accessor && mount.kind() == MountKind::Auth))
 }

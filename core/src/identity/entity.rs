@@ -1,7 +1,7 @@
 //! Operator actions on entities: write, disable, delete and list.
 
 use super::{
-    Name, find, read,
+    EntityLookup, find, read,
     table::{check_name, remove, save},
 };
 use crate::{
@@ -29,7 +29,7 @@ pub struct EntityChange {
 
 /// The result of writing an entity.
 #[derive(Clone, Debug)]
-pub struct Written {
+pub struct WrittenEntity {
     /// The entity as stored.
     pub entity: EntityRecord,
     /// Whether the entity was created by this write.
@@ -38,7 +38,7 @@ pub struct Written {
 
 /// A page of entities.
 #[derive(Clone, Debug)]
-pub struct Page {
+pub struct EntityPage {
     /// The entities, ordered by ID.
     pub entities: Vec<EntityRecord>,
     /// The cursor for the next page, or `None` on the last page.
@@ -46,7 +46,7 @@ pub struct Page {
 }
 
 /// Returns a new, empty entity with a generated ID and name.
-pub(super) fn unnamed(context: Context<'_>, random: &mut dyn Random) -> EntityRecord {
+pub(super) fn new_entity(context: Context<'_>, random: &mut dyn Random) -> EntityRecord {
     let name: [u8; NAME_RANDOM_BYTES] = array(random);
     EntityRecord {
         id: EntityId::issue(random),
@@ -70,15 +70,15 @@ pub fn write(
     id: Option<&EntityId>,
     change: EntityChange,
     random: &mut dyn Random,
-) -> Result<Plan<Written>, TokenError> {
-    let mut named = None;
+) -> Result<Plan<WrittenEntity>, TokenError> {
+    let mut by_name = None;
     if let Some(name) = &change.name {
         check_name("name", name)?;
-        named = find(context, Name::Entity(name))?;
+        by_name = find(context, EntityLookup::Entity(name))?;
     }
     let found = match id {
-        None => named,
-        Some(id) if named.as_ref().is_some_and(|named| named.id != *id) => {
+        None => by_name,
+        Some(id) if by_name.as_ref().is_some_and(|by_name| by_name.id != *id) => {
             return Err(TokenError::argument(
                 "name",
                 "another entity already has this name",
@@ -96,23 +96,23 @@ pub fn write(
         ));
     }
     let is_new = found.is_none();
-    let before = found.map_or_else(
-        || unnamed(context, random),
+    let current = found.map_or_else(
+        || new_entity(context, random),
         |found| EntityRecord::clone(&found),
     );
     let entity = EntityRecord {
-        name: change.name.unwrap_or(before.name),
-        disabled: change.disabled.unwrap_or(before.disabled),
-        metadata: change.metadata.unwrap_or(before.metadata),
-        policies: change.policies.unwrap_or(before.policies),
+        name: change.name.unwrap_or(current.name),
+        disabled: change.disabled.unwrap_or(current.disabled),
+        metadata: change.metadata.unwrap_or(current.metadata),
+        policies: change.policies.unwrap_or(current.policies),
         updated: context.now,
-        ..before
+        ..current
     };
     let mut txn = Txn::default();
     save(context, &mut txn, &entity, random)?;
     Ok(Plan {
         txn,
-        response: Written { entity, is_new },
+        response: WrittenEntity { entity, is_new },
     })
 }
 
@@ -137,7 +137,7 @@ pub fn list(
     context: Context<'_>,
     after: Option<&EntityId>,
     limit: usize,
-) -> Result<Page, ReadError> {
+) -> Result<EntityPage, ReadError> {
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     let (mut start, end) = range_of::<Entities>(&[]);
     if let Some(after) = after {
@@ -154,5 +154,5 @@ pub fn list(
         }
     };
     let entities = rows.into_iter().map(|row| row.value).collect();
-    Ok(Page { entities, next })
+    Ok(EntityPage { entities, next })
 }

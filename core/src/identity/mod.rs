@@ -19,6 +19,6 @@ mod tests;
 
 pub(crate) use alias::log_in;
 pub use alias::{AliasChange, delete_alias, find_alias, write_alias};
-pub use entity::{EntityChange, Page, Written, delete, list, write};
-pub(crate) use table::of_token;
-pub use table::{Name, find, read};
+pub use entity::{EntityChange, EntityPage, WrittenEntity, delete, list, write};
+pub(crate) use table::read_optional;
+pub use table::{EntityLookup, find, read};

@@ -15,7 +15,7 @@ use crate::{
 
 /// A secondary key for looking up an entity.
 #[derive(Clone, Copy, Debug)]
-pub enum Name<'a> {
+pub enum EntityLookup<'a> {
     /// The entity's name. Names are unique and case-insensitive.
     Entity(&'a str),
     /// The ID of one of the entity's aliases.
@@ -26,7 +26,7 @@ pub enum Name<'a> {
     Alias(&'a str, &'a str),
 }
 
-impl Name<'_> {
+impl EntityLookup<'_> {
     fn key(self, barrier: &Barrier) -> NameHash {
         // Path segments cannot contain control characters, so these hashes never equal those of a
         // path.
@@ -53,7 +53,7 @@ pub fn read(context: Context<'_>, id: &EntityId) -> Result<Option<Arc<EntityReco
 }
 
 /// Returns a token's entity, or `None` if the token has none or it was deleted.
-pub(crate) fn of_token(
+pub(crate) fn read_optional(
     context: Context<'_>,
     entity: Option<EntityId>,
 ) -> Result<Option<Arc<EntityRecord>>, ReadError> {
@@ -67,16 +67,19 @@ pub(crate) fn of_token(
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn find(context: Context<'_>, name: Name<'_>) -> Result<Option<Arc<EntityRecord>>, ReadError> {
+pub fn find(
+    context: Context<'_>,
+    name: EntityLookup<'_>,
+) -> Result<Option<Arc<EntityRecord>>, ReadError> {
     let view = context.view;
     let row = view.get::<EntityKeys>(&name.key(view.barrier()))?;
-    of_token(context, row.map(|row| row.value))
+    read_optional(context, row.map(|row| row.value))
 }
 
 /// Validates an entity or alias name.
 pub(super) fn check_name(field: &'static str, name: &str) -> Result<(), TokenError> {
-    let fits = (1..=ENTITY_NAME_BYTES_MAX).contains(&name.len());
-    match fits && !name.chars().any(char::is_control) {
+    let length_ok = (1..=ENTITY_NAME_BYTES_MAX).contains(&name.len());
+    match length_ok && !name.chars().any(char::is_control) {
         true => Ok(()),
         false => Err(TokenError::argument(
             field,
@@ -99,8 +102,8 @@ pub(super) fn save(
     }
     let (view, barrier) = (context.view, context.view.barrier());
     let before = view.get::<Entities>(&entity.id)?;
-    let old = before.as_ref().map(|row| keys(barrier, &row.value));
-    let (old, new) = (old.unwrap_or_default(), keys(barrier, entity));
+    let old = before.as_ref().map(|row| index_keys(barrier, &row.value));
+    let (old, new) = (old.unwrap_or_default(), index_keys(barrier, entity));
     for key in old.difference(&new) {
         txn.delete::<EntityKeys>(key);
     }
@@ -119,19 +122,21 @@ pub(super) fn save(
 
 /// Deletes an entity and its index rows.
 pub(super) fn remove(barrier: &Barrier, txn: &mut Txn, entity: &EntityRecord) {
-    for key in keys(barrier, entity) {
+    for key in index_keys(barrier, entity) {
         txn.delete::<EntityKeys>(&key);
     }
     txn.delete::<Entities>(&entity.id);
 }
 
-fn keys(barrier: &Barrier, entity: &EntityRecord) -> BTreeSet<NameHash> {
+fn index_keys(barrier: &Barrier, entity: &EntityRecord) -> BTreeSet<NameHash> {
     let aliases = entity.aliases.iter().flat_map(|alias| {
         [
-            Name::AliasId(alias.id),
-            Name::Alias(&alias.mount, &alias.name),
+            EntityLookup::AliasId(alias.id),
+            EntityLookup::Alias(&alias.mount, &alias.name),
         ]
     });
-    let names = [Name::Entity(&entity.name)].into_iter().chain(aliases);
+    let names = [EntityLookup::Entity(&entity.name)]
+        .into_iter()
+        .chain(aliases);
     names.map(|name| name.key(barrier)).collect()
 }

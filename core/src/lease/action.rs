@@ -2,7 +2,7 @@
 //! to the caller's own leases; with `sudo`, to all leases. The rules check ownership themselves,
 //! and report another token's lease in the same way as a missing one.
 
-use super::payload::path_of;
+use super::payload::payload_path;
 use crate::{
     policy::Operation,
     token::{Action, RequiredAccess},
@@ -19,7 +19,7 @@ pub struct ReadPayload(pub LeaseId);
 pub struct RenewLease(pub LeaseId, pub TtlRequest);
 /// Renew a malformed lease ID. It is authorized first, so that an unauthorized caller gets only the
 /// denial.
-pub struct RenewNothing;
+pub struct RenewMalformedLease;
 /// Revoke a lease.
 pub struct RevokeLease(pub LeaseId);
 /// Revoke all leases under a prefix.
@@ -42,10 +42,10 @@ pub enum ListLeases {
 
 /// Selects the leases that a listing includes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Whose {
+pub enum LeaseListScope {
     /// The caller's own leases, or with `sudo` all leases.
     #[default]
-    Handled,
+    Managed,
     /// All leases whose payload the caller may read.
     Readable,
 }
@@ -65,7 +65,7 @@ impl Action for LookupLease {
 
 impl Action for ReadPayload {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Read, path_of(&self.0))
+        RequiredAccess::new(Operation::Read, payload_path(&self.0))
     }
 }
 
@@ -75,7 +75,7 @@ impl Action for RenewLease {
     }
 }
 
-impl Action for RenewNothing {
+impl Action for RenewMalformedLease {
     fn required_access(&self) -> RequiredAccess<'_> {
         RequiredAccess::new(Operation::Update, "sys/leases/renew")
     }
@@ -98,7 +98,7 @@ impl RevokePrefix {
 
 impl Action for RevokePrefix {
     fn required_access(&self) -> RequiredAccess<'_> {
-        let path = |folder, prefix: &Path| format!("sys/leases/{folder}/{}", prefix.as_str());
+        let path = |endpoint, prefix: &Path| format!("sys/leases/{endpoint}/{}", prefix.as_str());
         match self {
             Self::Allowed(prefix) => {
                 RequiredAccess::new(Operation::Update, path("revoke-prefix", prefix))

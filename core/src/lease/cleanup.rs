@@ -5,8 +5,9 @@ use super::{LeaseError, credential};
 use crate::{
     barrier::{Barrier, NameChain, TokenHash},
     state::{
-        About, BatchLeases, Due, DueKind, Event, EventKind, Leases, LeasesByToken,
-        PrefixTombstones, ReadError, Row, Stage, TimeIndex, Txn, key_of, range_of, successor,
+        BatchLeases, Due, DueKind, Event, EventKind, EventSubject, Leases, LeasesByToken,
+        PrefixTombstones, ReadError, RevocationStage, Row, TimeIndex, Txn, key_of, range_of,
+        successor,
     },
     token::{Context, Plan},
     types::UnixMillis,
@@ -50,7 +51,7 @@ pub fn clean_up_prefix(
     };
     // Conflict with a newer tombstone: it revokes leases that this pass skipped, so this pass must
     // not delete it.
-    context.view.note::<PrefixTombstones>(prefix);
+    context.view.depend_on::<PrefixTombstones>(prefix);
     if cursor.revision != tombstone {
         cursor = PrefixCursor {
             revision: tombstone,
@@ -66,9 +67,9 @@ pub fn clean_up_prefix(
     let last = rows.last().map(|row| row.key.clone());
     for row in rows.iter().filter(|row| row.create_revision <= tombstone) {
         // Conflict with a concurrent deletion, so that the lease's event is emitted only once.
-        context.view.note::<Leases>(&row.key);
-        let ended = Ended::new(EventKind::Revoked, context.now);
-        remove(context.view.barrier(), &mut txn, row, ended);
+        context.view.depend_on::<Leases>(&row.key);
+        let termination = Termination::new(EventKind::Revoked, context.now);
+        remove(context.view.barrier(), &mut txn, row, termination);
         cursor.found = true;
     }
     let response = match (last, cursor.found) {
@@ -88,7 +89,7 @@ pub fn clean_up_prefix(
 
 /// Deletes up to `limit` of a token's leases that were granted at or before revision `until`.
 /// Returns the number deleted.
-pub(crate) fn clear_owned(
+pub(crate) fn delete_token_leases(
     context: Context<'_>,
     txn: &mut Txn,
     token: &TokenHash,
@@ -96,26 +97,26 @@ pub(crate) fn clear_owned(
     limit: usize,
 ) -> Result<usize, ReadError> {
     let view = context.view;
-    let ended = Ended::new(EventKind::Revoked, context.now);
+    let termination = Termination::new(EventKind::Revoked, context.now);
     let range = range_of::<LeasesByToken>(token.as_bytes());
     let rows = view.scan::<LeasesByToken>(range, limit.max(1))?;
-    let mut gone = 0;
+    let mut deleted = 0;
     // Newer leases belong to a different token that reuses the same custom ID.
     for row in rows.iter().filter(|row| row.create_revision <= until) {
         let (_, key) = &row.key;
         match view.get::<Leases>(key)? {
-            Some(lease) => remove(view.barrier(), txn, &lease, ended),
+            Some(lease) => remove(view.barrier(), txn, &lease, termination),
             None => txn.delete::<LeasesByToken>(&row.key),
         }
-        gone += 1;
+        deleted += 1;
     }
-    Ok(gone)
+    Ok(deleted)
 }
 
 /// Deletes the leases of batch tokens issued under `path` at or before revision `until`, visiting
 /// the next `limit` index rows after `after`. Returns the last row visited, if any, and whether
 /// anything was deleted.
-pub(crate) fn clear_of_batch(
+pub(crate) fn delete_batch_token_leases(
     context: Context<'_>,
     txn: &mut Txn,
     path: &NameChain,
@@ -124,7 +125,7 @@ pub(crate) fn clear_of_batch(
     limit: usize,
 ) -> Result<(Option<(NameChain, NameChain)>, bool), ReadError> {
     let view = context.view;
-    let ended = Ended::new(EventKind::Revoked, context.now);
+    let termination = Termination::new(EventKind::Revoked, context.now);
     let (mut start, end) = range_of::<BatchLeases>(path.as_bytes());
     if let Some(after) = after {
         start = successor(&key_of::<BatchLeases>(after));
@@ -136,7 +137,7 @@ pub(crate) fn clear_of_batch(
     // token.
     for row in rows.iter().filter(|row| row.create_revision <= until) {
         match view.get::<Leases>(&row.key.1)? {
-            Some(lease) => remove(view.barrier(), txn, &lease, ended),
+            Some(lease) => remove(view.barrier(), txn, &lease, termination),
             None => txn.delete::<BatchLeases>(&row.key),
         }
         found = true;
@@ -146,12 +147,12 @@ pub(crate) fn clear_of_batch(
 
 /// How and when a lease terminated, as reported to watchers.
 #[derive(Clone, Copy)]
-pub(crate) struct Ended {
+pub(crate) struct Termination {
     kind: EventKind,
     at: UnixMillis,
 }
 
-impl Ended {
+impl Termination {
     pub(crate) fn new(kind: EventKind, at: UnixMillis) -> Self {
         Self { kind, at }
     }
@@ -160,24 +161,29 @@ impl Ended {
 /// Deletes all rows of a lease and emits its expiry or revocation event. This is the only way to
 /// delete a lease, so each is reported once. An external credential is queued for revocation, and
 /// counts against quotas until that completes.
-pub(crate) fn remove(barrier: &Barrier, txn: &mut Txn, lease: &Row<Leases>, ended: Ended) {
+pub(crate) fn remove(
+    barrier: &Barrier,
+    txn: &mut Txn,
+    lease: &Row<Leases>,
+    termination: Termination,
+) {
     let (key, record) = (&lease.key, &lease.value);
     match &record.credential {
-        None => txn.tally.lease_gone(key, lease.create_revision),
+        None => txn.tally.record_lease_removal(key, lease.create_revision),
         Some(credential) => {
-            let stage = match ended.kind {
-                EventKind::Expired => Stage::Expired,
-                _ => Stage::Revoked,
+            let stage = match termination.kind {
+                EventKind::Expired => RevocationStage::Expired,
+                _ => RevocationStage::Revoked,
             };
-            credential::queue(txn, key, credential, (stage, ended.at));
+            credential::queue(txn, key, credential, (stage, termination.at));
         }
     }
     // A lease that is still being issued never had a grant event.
     if !record.is_issuing() {
-        txn.tell(Event {
-            kind: ended.kind,
-            about: About::Lease(record.id.clone()),
-            at: ended.at,
+        txn.emit(Event {
+            kind: termination.kind,
+            subject: EventSubject::Lease(record.id.clone()),
+            at: termination.at,
             token: Some(record.token),
             owner: None,
             expires: None,
@@ -187,8 +193,8 @@ pub(crate) fn remove(barrier: &Barrier, txn: &mut Txn, lease: &Row<Leases>, ende
     for token in record.owners() {
         txn.delete::<LeasesByToken>(&(token, key.clone()));
     }
-    if let Some(made_at) = record.made_at(barrier) {
-        txn.delete::<BatchLeases>(&(made_at, key.clone()));
+    if let Some(source_path) = record.batch_source_path(barrier) {
+        txn.delete::<BatchLeases>(&(source_path, key.clone()));
     }
     txn.delete::<TimeIndex>(&Due {
         at: record.expires,

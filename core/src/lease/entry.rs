@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use super::LeaseError;
 use crate::{
     barrier::{NameChain, TokenHash},
-    state::{About, Event, EventKind, Leases, PrefixTombstones, Row},
-    token::{Caller, Context, Entry, Permit, batch_lives, live},
+    state::{Event, EventKind, EventSubject, Leases, PrefixTombstones, Row},
+    token::{CallerToken, Context, Permit, TokenEntry, batch_lives, find_by_hash},
     types::{Accessor, DisplayName, LeaseId, RoleName, UnixMillis},
 };
 
 /// A lease that has been checked to be valid.
-pub(super) struct Living {
+pub(super) struct ValidLease {
     pub(super) row: Row<Leases>,
     /// Accessor of the owning token. A batch token has none.
     pub(super) accessor: Option<Accessor>,
@@ -22,13 +22,13 @@ pub(super) struct Living {
     pub(super) role: Option<RoleName>,
 }
 
-impl Living {
+impl ValidLease {
     /// Returns the event for a grant or renewal at `now`.
     pub(super) fn event(&self, kind: EventKind, now: UnixMillis) -> Event {
         let record = &self.row.value;
         Event {
             kind,
-            about: About::Lease(record.id.clone()),
+            subject: EventSubject::Lease(record.id.clone()),
             at: now,
             token: Some(record.token),
             owner: self.accessor.clone(),
@@ -37,64 +37,67 @@ impl Living {
     }
 
     /// Returns whether the caller owns this lease.
-    pub(super) fn is_of(&self, caller: &Caller) -> bool {
+    pub(super) fn is_owned_by(&self, caller: &CallerToken) -> bool {
         self.row.value.token == *caller.entry().hash()
     }
 }
 
 /// Returns a valid lease that the caller may manage: its own, or with `sudo` any. Unknown and
 /// terminated leases, and those of other tokens, all produce the same error.
-pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<Living, LeaseError> {
+pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<ValidLease, LeaseError> {
     find(permit.context, id)?
-        .filter(|lease| permit.has_sudo() || lease.is_of(&permit.caller))
+        .filter(|lease| permit.has_sudo() || lease.is_owned_by(&permit.caller))
         .ok_or_else(|| LeaseError::not_found(permit))
 }
 
 /// Returns the lease if it is valid, regardless of its owner.
-pub(super) fn find(context: Context<'_>, id: &LeaseId) -> Result<Option<Living>, LeaseError> {
+pub(super) fn find(context: Context<'_>, id: &LeaseId) -> Result<Option<ValidLease>, LeaseError> {
     let key = context.view.barrier().name_chain(id.segments());
     match context.view.get::<Leases>(&key)? {
-        Some(row) => living(context, row),
+        Some(row) => validate(context, row),
         None => Ok(None),
     }
 }
 
 /// Returns the row's lease if it is valid. Everything that the result depends on enters the view's
 /// read set, so a transaction built on it conflicts with any change.
-pub(super) fn living(context: Context<'_>, row: Row<Leases>) -> Result<Option<Living>, LeaseError> {
-    living_among(context, row, &mut BTreeMap::new())
+pub(super) fn validate(
+    context: Context<'_>,
+    row: Row<Leases>,
+) -> Result<Option<ValidLease>, LeaseError> {
+    validate_cached(context, row, &mut BTreeMap::new())
 }
 
 /// Like [`validate`], but caches token lookups in `owners` across rows of one view. A lease that is
 /// still being issued is treated as absent.
-pub(super) fn living_among(
+pub(super) fn validate_cached(
     context: Context<'_>,
     row: Row<Leases>,
-    owners: &mut BTreeMap<TokenHash, Option<Entry>>,
-) -> Result<Option<Living>, LeaseError> {
+    owners: &mut BTreeMap<TokenHash, Option<TokenEntry>>,
+) -> Result<Option<ValidLease>, LeaseError> {
     match row.value.is_issuing() {
         true => Ok(None),
-        false => alive(context, row, owners),
+        false => validate_including_issuing(context, row, owners),
     }
 }
 
 /// Like [`validate_cached`], but also accepts a lease whose credential is still being issued.
-pub(super) fn alive(
+pub(super) fn validate_including_issuing(
     context: Context<'_>,
     row: Row<Leases>,
-    owners: &mut BTreeMap<TokenHash, Option<Entry>>,
-) -> Result<Option<Living>, LeaseError> {
-    note_prefixes(context, &row.key);
+    owners: &mut BTreeMap<TokenHash, Option<TokenEntry>>,
+) -> Result<Option<ValidLease>, LeaseError> {
+    depend_on_prefix_tombstones(context, &row.key);
     if row.value.expires <= context.now
         || context
             .revocations
-            .kill_lease(&row.key, row.create_revision)
+            .revokes_lease(&row.key, row.create_revision)
     {
         return Ok(None);
     }
     if let Some(batch) = row.value.batch.clone() {
-        let lives = batch_lives(context, &batch)?;
-        return Ok(lives.then_some(Living {
+        let is_valid = batch_lives(context, &batch)?;
+        return Ok(is_valid.then_some(ValidLease {
             row,
             accessor: None,
             name: batch.display_name,
@@ -104,7 +107,7 @@ pub(super) fn alive(
     let owner = match owners.get(&row.value.token) {
         Some(owner) => owner.clone(),
         None => {
-            let owner = live(context, &row.value.token)?;
+            let owner = find_by_hash(context, &row.value.token)?;
             owners.insert(row.value.token, owner.clone());
             owner
         }
@@ -112,7 +115,7 @@ pub(super) fn alive(
     // A token newer than the lease is a different token that reuses the same custom ID.
     Ok(owner
         .filter(|owner| owner.created_revision() < row.create_revision)
-        .map(|owner| Living {
+        .map(|owner| ValidLease {
             row,
             accessor: owner.record().accessor.clone(),
             name: owner.record().display_name.clone(),
@@ -121,8 +124,8 @@ pub(super) fn alive(
 }
 
 /// Adds every tombstone key that could revoke this lease to the read set.
-pub(super) fn note_prefixes(context: Context<'_>, key: &NameChain) {
+pub(super) fn depend_on_prefix_tombstones(context: Context<'_>, key: &NameChain) {
     for prefix in key.prefixes() {
-        context.view.note::<PrefixTombstones>(&prefix);
+        context.view.depend_on::<PrefixTombstones>(&prefix);
     }
 }

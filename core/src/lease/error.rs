@@ -2,7 +2,7 @@
 
 use crate::{
     barrier::BarrierError,
-    quota::CountError,
+    quota::LeaseCountError,
     state::ReadError,
     token::{ErrorKind, Permit, TokenError},
     types::limits::LEASES_REVOKED_AT_ONCE_MAX,
@@ -48,7 +48,7 @@ pub enum LeasePrecondition {
     LastUse,
     /// The lease ID refers to a token.
     #[error("this lease represents a token; renew the token instead")]
-    OfToken,
+    TokenLease,
     /// More leases match than one transaction can revoke.
     #[error("more than {LEASES_REVOKED_AT_ONCE_MAX} leases match the prefix; use a longer prefix")]
     TooMany,
@@ -89,7 +89,7 @@ impl LeaseError {
                 LeasePrecondition::NotRenewable => "LEASE_NOT_RENEWABLE",
                 LeasePrecondition::MaxTtlReached => "LEASE_MAX_TTL_REACHED",
                 LeasePrecondition::LastUse => "LAST_USE",
-                LeasePrecondition::OfToken => "LEASE_OF_TOKEN",
+                LeasePrecondition::TokenLease => "LEASE_OF_TOKEN",
                 LeasePrecondition::TooMany => "TOO_MANY_LEASES",
             },
             Self::Token(error) => error.reason(),
@@ -109,8 +109,8 @@ impl From<BarrierError> for LeaseError {
     }
 }
 
-impl From<CountError> for LeaseError {
-    fn from(error: CountError) -> Self {
+impl From<LeaseCountError> for LeaseError {
+    fn from(error: LeaseCountError) -> Self {
         Self::Token(error.into())
     }
 }

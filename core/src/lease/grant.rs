@@ -2,7 +2,7 @@
 
 use super::{
     GrantLease, LeaseError, LeaseInfo, LeasePrecondition,
-    entry::{Living, note_prefixes},
+    entry::{ValidLease, depend_on_prefix_tombstones},
 };
 use crate::{
     quota,
@@ -11,7 +11,7 @@ use crate::{
         BatchLeases, BatchOwner, Due, DueKind, EventKind, LeaseRecord, LeasedCredential, Leases,
         LeasesByToken, Row, TimeIndex, Txn,
     },
-    token::{self, Caller, Context, Entry, Permit, Plan, RequestedTtls, TtlConfig},
+    token::{self, CallerToken, Context, Permit, Plan, RequestedTtls, TokenEntry, TtlConfig},
     types::{
         LeaseId, Path, Secret, Ttl, TtlRequest,
         limits::{CREDENTIAL_ISSUE_MS_MAX, LEASE_PAYLOAD_BYTES_MAX},
@@ -31,7 +31,7 @@ pub struct GrantRequest {
 
 /// A newly granted lease.
 #[derive(Clone, Debug)]
-pub struct Granted {
+pub struct GrantedLease {
     /// The lease.
     pub info: LeaseInfo,
     /// Warnings about differences between the request and the grant.
@@ -54,7 +54,7 @@ pub fn grant(
     permit: &Permit<'_, GrantLease>,
     request: GrantRequest,
     random: &mut dyn Random,
-) -> Result<Plan<Granted>, LeaseError> {
+) -> Result<Plan<GrantedLease>, LeaseError> {
     if request.payload.expose().len() > LEASE_PAYLOAD_BYTES_MAX {
         return Err(LeaseError::argument(
             "payload",
@@ -69,18 +69,18 @@ pub fn grant(
         renewable: request.renewable,
         credential: None,
     };
-    lend(permit.context, &permit.caller, new, random)
+    create_lease(permit.context, &permit.caller, new, random)
 }
 
 /// Creates a lease for the caller's token. A credential that is still being issued gets only a
 /// short lease, which expires like any other unless the credential is confirmed.
-pub(super) fn lend(
+pub(super) fn create_lease(
     context: Context<'_>,
-    caller: &Caller,
+    caller: &CallerToken,
     new: NewLease,
     random: &mut dyn Random,
-) -> Result<Plan<Granted>, LeaseError> {
-    if caller.is_spent() {
+) -> Result<Plan<GrantedLease>, LeaseError> {
+    if caller.is_last_use() {
         return Err(LeasePrecondition::LastUse.into());
     }
     let terms = RequestedTtls {
@@ -96,7 +96,7 @@ pub(super) fn lend(
     {
         expires = end;
         ttl = end.remaining(context.now);
-        granted.warnings.push(ends_with_token(ttl));
+        granted.warnings.push(batch_token_cap_warning(ttl));
     }
     let (view, barrier) = (context.view, context.view.barrier());
     let owner = caller.entry();
@@ -118,7 +118,7 @@ pub(super) fn lend(
         record.expires = context.now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
     }
     let key = barrier.name_chain(record.id.segments());
-    note_prefixes(context, &key);
+    depend_on_prefix_tombstones(context, &key);
     if view.get::<Leases>(&key)?.is_some() {
         return Err(LeaseError::argument(
             "path",
@@ -131,8 +131,8 @@ pub(super) fn lend(
     for token in record.owners() {
         txn.insert::<LeasesByToken>(barrier, &(token, key.clone()), &(), random)?;
     }
-    if let Some(made_at) = record.made_at(barrier) {
-        txn.insert::<BatchLeases>(barrier, &(made_at, key.clone()), &(), random)?;
+    if let Some(source_path) = record.batch_source_path(barrier) {
+        txn.insert::<BatchLeases>(barrier, &(source_path, key.clone()), &(), random)?;
     }
     let due = Due {
         at: record.expires,
@@ -147,30 +147,30 @@ pub(super) fn lend(
         mod_revision: 0,
     };
     let owner = owner.record();
-    let living = Living {
+    let lease = ValidLease {
         row,
         accessor: owner.accessor.clone(),
         name: owner.display_name.clone(),
         role: owner.role.clone(),
     };
     if !is_issuing {
-        txn.tell(living.event(EventKind::Granted, context.now));
+        txn.emit(lease.event(EventKind::Granted, context.now));
     }
     Ok(Plan {
         txn,
-        response: Granted {
-            info: LeaseInfo::new(living, context.now),
+        response: GrantedLease {
+            info: LeaseInfo::new(lease, context.now),
             warnings: granted.warnings,
         },
     })
 }
 
 /// Returns the owner details to store in the lease if the owner is a batch token.
-fn owner_if_batch(owner: &Entry) -> Option<BatchOwner> {
+fn owner_if_batch(owner: &TokenEntry) -> Option<BatchOwner> {
     owner.is_batch().then(|| token::batch_owner_of(owner))
 }
 
 /// Returns the warning for a lease whose TTL was capped by its batch token.
-pub(super) fn ends_with_token(left: Ttl) -> String {
+pub(super) fn batch_token_cap_warning(left: Ttl) -> String {
     format!("the lease expires with its batch token, in {left}")
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::{
-    LeaseError, LeaseInfo, ListLeases, Whose, ending, entry::living_among, payload::is_readable,
-    token_lease,
+    LeaseError, LeaseInfo, LeaseListScope, ListLeases, entry::validate_cached,
+    payload::is_readable, pending_revocation, token_lease,
 };
 use crate::{
     barrier::NameChain,
     state::{Leases, LeasesByToken, key_of, range_of, successor},
-    token::{Permit, makes_tokens},
+    token::{Permit, issues_tokens},
     types::{
         Path,
         limits::{COUNT_ROWS_MAX, PAGE_ROWS_MAX},
@@ -18,7 +18,7 @@ use crate::{
 
 /// A page of leases.
 #[derive(Clone, Debug)]
-pub struct Listing {
+pub struct LeasePage {
     /// The valid leases on this page. A page can be empty even if it is not the last.
     pub leases: Vec<LeaseInfo>,
     /// Cursor for the next page, or `None` on the last page.
@@ -27,19 +27,19 @@ pub struct Listing {
 
 /// A partial count of leases.
 #[derive(Clone, Debug)]
-pub struct Count {
+pub struct LeaseCountPage {
     /// Number of valid leases in this part.
     pub count: u64,
     /// The count by group. The key is the token's accessor (empty if absent or hidden), the path,
     /// or the role (empty if absent).
-    pub groups: BTreeMap<String, Group>,
+    pub groups: BTreeMap<String, LeaseCountGroup>,
     /// Cursor for the next part, or `None` on the last part.
     pub next: Option<NameChain>,
 }
 
 /// One group in a lease count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Group {
+pub struct LeaseCountGroup {
     /// The token's display name. Empty when grouping by path or role.
     pub name: String,
     /// Number of valid leases in the group.
@@ -61,18 +61,18 @@ pub enum CountBy {
 /// `limit` rows after `after`.
 pub fn list(
     permit: &Permit<'_, ListLeases>,
-    whose: Whose,
+    scope: LeaseListScope,
     after: Option<&NameChain>,
     limit: usize,
-) -> Result<Listing, LeaseError> {
+) -> Result<LeasePage, LeaseError> {
     let mut leases = Vec::new();
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    let next = match whose {
-        Whose::Handled => walk(permit, after, limit, |lease| leases.push(lease))?,
-        Whose::Readable => {
+    let next = match scope {
+        LeaseListScope::Managed => walk(permit, after, limit, |lease| leases.push(lease))?,
+        LeaseListScope::Readable => {
             let acl = permit.caller.entry().acl(permit.context)?;
-            let prefix = prefix_of(permit, after)?;
-            walk_all(permit, &prefix, after, limit, Beside::None, |lease| {
+            let prefix = key_prefix(permit, after)?;
+            walk_all(permit, &prefix, after, limit, ExtraEntries::None, |lease| {
                 if is_readable(&acl, &lease.id) {
                     leases.push(LeaseInfo {
                         owner_accessor: None,
@@ -82,27 +82,27 @@ pub fn list(
             })?
         }
     };
-    Ok(Listing { leases, next })
+    Ok(LeasePage { leases, next })
 }
 
 /// Like [`list`], for a caller that shows only one level below the prefix: skips the rest of a child
 /// prefix once a lease in it is found. The cost follows the number of children, not of leases.
 pub fn list_children(
     permit: &Permit<'_, ListLeases>,
-    whose: Whose,
+    scope: LeaseListScope,
     after: Option<&NameChain>,
     limit: usize,
-) -> Result<Listing, LeaseError> {
+) -> Result<LeasePage, LeaseError> {
     let prefix = permit.action.prefix();
     let depth = prefix.map_or(0, |prefix| prefix.segments().count());
-    let mut listing = Listing {
+    let mut listing = LeasePage {
         leases: Vec::new(),
         next: after.cloned(),
     };
     let (mut budget, mut step) = (limit.clamp(1, PAGE_ROWS_MAX), 1);
     while budget > 0 {
         let rows = step.min(budget);
-        let page = list(permit, whose, listing.next.as_ref(), rows)?;
+        let page = list(permit, scope, listing.next.as_ref(), rows)?;
         let path = page.leases.last().map(|lease| lease.id.path());
         let child = path
             .filter(|path| path.segments().count() > depth)
@@ -128,14 +128,14 @@ pub fn count(
     permit: &Permit<'_, ListLeases>,
     after: Option<&NameChain>,
     by: Option<CountBy>,
-) -> Result<Count, LeaseError> {
+) -> Result<LeaseCountPage, LeaseError> {
     let (mut count, mut after) = (0, after.cloned());
-    let mut groups = BTreeMap::<String, Group>::new();
+    let mut groups = BTreeMap::<String, LeaseCountGroup>::new();
     let prefix = permit.action.prefix();
     let depth = prefix.map_or(0, |prefix| prefix.segments().count());
     let mut visit = |lease: LeaseInfo| {
         count += 1;
-        if let Some((key, name)) = by.map(|by| group_of(&lease, by, depth)) {
+        if let Some((key, name)) = by.map(|by| group_key(&lease, by, depth)) {
             let group = groups.entry(key).or_default();
             (group.name, group.count) = (name, group.count + 1);
         }
@@ -147,7 +147,7 @@ pub fn count(
             break;
         }
     }
-    Ok(Count {
+    Ok(LeaseCountPage {
         count,
         groups,
         next: after,
@@ -155,7 +155,7 @@ pub fn count(
 }
 
 /// Returns the key and display name of the lease's group.
-fn group_of(lease: &LeaseInfo, by: CountBy, depth: usize) -> (String, String) {
+fn group_key(lease: &LeaseInfo, by: CountBy, depth: usize) -> (String, String) {
     match by {
         CountBy::Token => match &lease.owner_accessor {
             Some(accessor) => {
@@ -185,22 +185,22 @@ fn walk(
     limit: usize,
     visit: impl FnMut(LeaseInfo),
 ) -> Result<Option<NameChain>, LeaseError> {
-    let prefix = prefix_of(permit, after)?;
+    let prefix = key_prefix(permit, after)?;
     if permit.has_sudo() {
         // Include token leases only if the prefix is a token source path. Otherwise a million of
         // them could bury a few ordinary leases.
-        let beside = match permit.action.prefix().is_some_and(makes_tokens) {
-            true => Beside::Tokens,
-            false => Beside::Ended,
+        let extra = match permit.action.prefix().is_some_and(issues_tokens) {
+            true => ExtraEntries::Tokens,
+            false => ExtraEntries::PendingRevocation,
         };
-        walk_all(permit, &prefix, after, limit, beside, visit)
+        walk_all(permit, &prefix, after, limit, extra, visit)
     } else {
         walk_own(permit, &prefix, after, limit, visit)
     }
 }
 
 /// Returns the key prefix of the listing, after checking that the cursor is within it.
-fn prefix_of(
+fn key_prefix(
     permit: &Permit<'_, ListLeases>,
     after: Option<&NameChain>,
 ) -> Result<NameChain, LeaseError> {
@@ -219,12 +219,12 @@ fn prefix_of(
 
 /// Additional entries to merge into a listing of valid leases.
 #[derive(Clone, Copy)]
-enum Beside {
+enum ExtraEntries {
     None,
     /// Token leases.
     Tokens,
     /// Terminated leases whose external credentials are not yet revoked.
-    Ended,
+    PendingRevocation,
 }
 
 /// Merges a page of leases with a page of additional entries from another table with the same keys.
@@ -234,29 +234,29 @@ fn walk_all(
     prefix: &NameChain,
     after: Option<&NameChain>,
     limit: usize,
-    beside: Beside,
+    extra: ExtraEntries,
     visit: impl FnMut(LeaseInfo),
 ) -> Result<Option<NameChain>, LeaseError> {
     let context = permit.context;
-    let (mut found, others_to) = match beside {
-        Beside::None => Default::default(),
-        Beside::Tokens => token_lease::page(permit, prefix, after, limit)?,
-        Beside::Ended => ending::page(permit, prefix, after, limit)?,
+    let (mut found, extra_end) = match extra {
+        ExtraEntries::None => Default::default(),
+        ExtraEntries::Tokens => token_lease::page(permit, prefix, after, limit)?,
+        ExtraEntries::PendingRevocation => pending_revocation::page(permit, prefix, after, limit)?,
     };
     let (mut start, end) = range_of::<Leases>(prefix.as_bytes());
     if let Some(after) = after {
         start = successor(&key_of::<Leases>(after));
     }
     let rows = context.view.scan::<Leases>((start, end.clone()), limit)?;
-    let leases_to = context.view.last_key_if_more(&rows, end)?;
+    let leases_end = context.view.last_key_if_more(&rows, end)?;
     let mut owners = BTreeMap::new();
     for row in rows {
         let key = row.key.clone();
-        if let Some(lease) = living_among(context, row, &mut owners)? {
+        if let Some(lease) = validate_cached(context, row, &mut owners)? {
             found.insert(key, LeaseInfo::new(lease, context.now));
         }
     }
-    let mut next = match (others_to, leases_to) {
+    let mut next = match (extra_end, leases_end) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),
     };
@@ -293,7 +293,7 @@ fn walk_own(
         // them.
         let lease = context.view.get::<Leases>(&key)?;
         if let Some(row) = lease.filter(|row| row.value.token == *owner)
-            && let Some(lease) = living_among(context, row, &mut owners)?
+            && let Some(lease) = validate_cached(context, row, &mut owners)?
         {
             visit(LeaseInfo::new(lease, context.now));
         }

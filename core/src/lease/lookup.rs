@@ -1,9 +1,9 @@
 //! Lease lookup. Read-only.
 
 use super::{
-    LeaseError, LookupLease, ending,
-    entry::{Living, resolve},
-    token_lease,
+    LeaseError, LookupLease,
+    entry::{ValidLease, resolve},
+    pending_revocation, token_lease,
 };
 use crate::{
     token::{ErrorKind, Permit},
@@ -39,7 +39,7 @@ pub struct LeaseInfo {
 
 impl LeaseInfo {
     /// Returns the lease's details without its payload.
-    pub(super) fn new(lease: Living, now: UnixMillis) -> Self {
+    pub(super) fn new(lease: ValidLease, now: UnixMillis) -> Self {
         let record = lease.row.value;
         Self {
             id: record.id,
@@ -60,18 +60,18 @@ impl LeaseInfo {
 /// Looks up a lease, including a terminated one whose external credential is not yet revoked. Only
 /// the owning token receives the payload.
 pub fn lookup(permit: &Permit<'_, LookupLease>) -> Result<LeaseInfo, LeaseError> {
-    if permit.action.0.is_of_token() {
+    if permit.action.0.is_token_lease() {
         let token = token_lease::resolve(permit, &permit.action.0)?;
         return Ok(token_lease::info(permit, permit.action.0.clone(), &token));
     }
     let lease = match resolve(permit, &permit.action.0) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return ending::find(permit, &permit.action.0)?.ok_or(error);
+            return pending_revocation::find(permit, &permit.action.0)?.ok_or(error);
         }
         lease => lease?,
     };
     let payload = lease
-        .is_of(&permit.caller)
+        .is_owned_by(&permit.caller)
         .then(|| lease.row.value.payload.clone());
     Ok(LeaseInfo {
         payload,

@@ -8,32 +8,32 @@
 mod action;
 mod cleanup;
 pub mod credential;
-mod ending;
 mod entry;
 mod error;
 mod grant;
 mod list;
 mod lookup;
 mod payload;
+mod pending_revocation;
 mod renew;
 mod revoke;
 mod token_lease;
 
 pub use action::{
-    GrantLease, ListLeases, LookupLease, ReadPayload, RenewLease, RenewNothing, RevokeLease,
-    RevokePrefix, Whose,
+    GrantLease, LeaseListScope, ListLeases, LookupLease, ReadPayload, RenewLease,
+    RenewMalformedLease, RevokeLease, RevokePrefix,
 };
-pub(crate) use cleanup::{Ended, clear_of_batch, clear_owned, remove};
 pub use cleanup::{PrefixCursor, PrefixProgress, clean_up_prefix};
-pub use ending::{Irrevocable, IrrevocablePage, irrevocable};
+pub(crate) use cleanup::{Termination, delete_batch_token_leases, delete_token_leases, remove};
 pub use error::{LeaseError, LeasePrecondition};
-pub use grant::{GrantRequest, Granted, grant};
-pub use list::{Count, CountBy, Group, Listing, count, list, list_children};
+pub use grant::{GrantRequest, GrantedLease, grant};
+pub use list::{CountBy, LeaseCountGroup, LeaseCountPage, LeasePage, count, list, list_children};
 pub use lookup::{LeaseInfo, lookup};
 pub use payload::payload;
-pub(crate) use payload::{is_readable, payload_of};
-pub use renew::{Renewed, renew};
-pub(crate) use revoke::mark;
+pub(crate) use payload::{find_payload, is_readable};
+pub use pending_revocation::{Irrevocable, IrrevocablePage, irrevocable};
+pub use renew::{RenewedLease, renew};
+pub(crate) use revoke::write_prefix_tombstone;
 pub use revoke::{revoke, revoke_prefix};
 
 #[cfg(test)]

@@ -9,15 +9,15 @@ use crate::{
 };
 
 /// Returns the policy path that controls access to the lease's payload.
-pub(super) fn path_of(id: &LeaseId) -> String {
+pub(super) fn payload_path(id: &LeaseId) -> String {
     format!("sys/leases/payload/{}", id.text())
 }
 
 /// Returns whether the ACL allows reading the lease's payload.
 pub(crate) fn is_readable(acl: &Acl, id: &LeaseId) -> bool {
-    let path = path_of(id);
+    let path = payload_path(id);
     let permit = acl.decide(&path, Operation::Read, None).into_permit();
-    permit.is_ok_and(|permit| permit.wrapping().admit(None))
+    permit.is_ok_and(|permit| permit.wrapping().allows(None))
 }
 
 /// Returns a lease with its payload, regardless of its owner. The owner's accessor is withheld.
@@ -35,7 +35,7 @@ pub fn payload(permit: &Permit<'_, ReadPayload>) -> Result<LeaseInfo, LeaseError
 }
 
 /// Returns the lease's payload if the lease is valid.
-pub(crate) fn payload_of(
+pub(crate) fn find_payload(
     context: Context<'_>,
     id: &LeaseId,
 ) -> Result<Option<Secret<Vec<u8>>>, LeaseError> {

@@ -2,7 +2,7 @@
 
 use super::{
     LeaseError, LeaseInfo, LeasePrecondition, RenewLease, credential, entry::resolve,
-    grant::ends_with_token, token_lease,
+    grant::batch_token_cap_warning, token_lease,
 };
 use crate::{
     random::Random,
@@ -12,7 +12,7 @@ use crate::{
 
 /// A renewed lease.
 #[derive(Clone, Debug)]
-pub struct Renewed {
+pub struct RenewedLease {
     /// The lease, with its new expiry time.
     pub info: LeaseInfo,
     /// Warnings about differences between the request and the renewal.
@@ -26,16 +26,16 @@ pub struct Renewed {
 pub fn renew(
     permit: &Permit<'_, RenewLease>,
     random: &mut dyn Random,
-) -> Result<Plan<Renewed>, LeaseError> {
+) -> Result<Plan<RenewedLease>, LeaseError> {
     let context = permit.context;
     let RenewLease(id, increment) = &permit.action;
-    if id.is_of_token() {
+    if id.is_token_lease() {
         token_lease::resolve(permit, id)?;
-        return Err(LeasePrecondition::OfToken.into());
+        return Err(LeasePrecondition::TokenLease.into());
     }
     let mut lease = resolve(permit, id)?;
     let own = *permit.caller.entry().hash();
-    if permit.caller.is_spent() && lease.row.value.owners().any(|token| token == own) {
+    if permit.caller.is_last_use() && lease.row.value.owners().any(|token| token == own) {
         // This same transaction revokes the lease, along with its token or its batch token's
         // parent.
         return Err(LeasePrecondition::LastUse.into());
@@ -45,20 +45,20 @@ pub fn renew(
         return Err(LeasePrecondition::NotRenewable.into());
     }
     let mut warnings = Vec::new();
-    record.last_increment = increment.asked().or(record.last_increment);
-    let wanted = record.last_increment.unwrap_or(record.creation_ttl);
+    record.last_increment = increment.requested().or(record.last_increment);
+    let requested = record.last_increment.unwrap_or(record.creation_ttl);
     let max = match &record.credential {
         None => context.ttl.max_ttl(),
         Some(credential) => credential::max_ttl(context, credential)?,
     };
-    let end = extend(wanted, max, record.created, context.now, &mut warnings)
+    let end = extend(requested, max, record.created, context.now, &mut warnings)
         .ok_or(LeasePrecondition::MaxTtlReached)?;
     let mut end = end;
     if let Some(last) = record.batch.as_ref().map(|batch| batch.expires)
         && last < end
     {
         end = last;
-        warnings.push(ends_with_token(last.remaining(context.now)));
+        warnings.push(batch_token_cap_warning(last.remaining(context.now)));
     }
     let barrier = context.view.barrier();
     let due = |at| Due {
@@ -71,7 +71,7 @@ pub fn renew(
     record.expires = end;
     record.last_renewal = Some(context.now);
     txn.update(barrier, &lease.row, random)?;
-    txn.tell(lease.event(EventKind::Renewed, context.now));
+    txn.emit(lease.event(EventKind::Renewed, context.now));
     let credential = match lease.row.value.credential {
         None => None,
         Some(_) => context.view.get::<Credentials>(&lease.row.key)?,
@@ -79,7 +79,7 @@ pub fn renew(
     let info = LeaseInfo::new(lease, context.now);
     Ok(Plan {
         txn,
-        response: Renewed {
+        response: RenewedLease {
             info,
             warnings,
             credential: credential.map(|row| row.value),

@@ -3,16 +3,17 @@
 
 use super::{
     LeaseError, LeasePrecondition, RevokeLease, RevokePrefix,
-    cleanup::{Ended, remove},
-    ending,
+    cleanup::{Termination, remove},
     entry::resolve,
-    token_lease,
+    pending_revocation, token_lease,
 };
 use crate::{
     barrier::NameChain,
     random::Random,
-    state::{About, Event, EventKind, Leases, LeasesByToken, PrefixTombstones, Txn, range_of},
-    token::{self, Context, Denied, ErrorKind, Permit, Plan, TokenError},
+    state::{
+        Event, EventKind, EventSubject, Leases, LeasesByToken, PrefixTombstones, Txn, range_of,
+    },
+    token::{self, Context, ErrorKind, MissingPrivilege, Permit, Plan, TokenError},
     types::{Path, limits::LEASES_REVOKED_AT_ONCE_MAX},
 };
 
@@ -22,13 +23,13 @@ pub fn revoke(
     permit: &Permit<'_, RevokeLease>,
     random: &mut dyn Random,
 ) -> Result<Plan<()>, LeaseError> {
-    if permit.action.0.is_of_token() {
+    if permit.action.0.is_token_lease() {
         return revoke_token(permit, random);
     }
     let (id, view) = (&permit.action.0, permit.context.view);
     let row = match resolve(permit, id) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            ending::find(permit, id)?.ok_or(error)?;
+            pending_revocation::find(permit, id)?.ok_or(error)?;
             // Its row may still be there. It is removed now, which queues the credential.
             view.get::<Leases>(&view.barrier().name_chain(id.segments()))?
         }
@@ -36,8 +37,8 @@ pub fn revoke(
     };
     let mut txn = Txn::default();
     if let Some(row) = row {
-        let ended = Ended::new(EventKind::Revoked, permit.context.now);
-        remove(view.barrier(), &mut txn, &row, ended);
+        let termination = Termination::new(EventKind::Revoked, permit.context.now);
+        remove(view.barrier(), &mut txn, &row, termination);
     }
     Ok(Plan { txn, response: () })
 }
@@ -50,7 +51,7 @@ fn revoke_token(
     let token = token_lease::resolve(permit, &permit.action.0)?;
     let mut txn = Txn::default();
     // A caller on its last use is already being revoked.
-    if !(permit.caller.is_spent() && token.hash() == permit.caller.entry().hash()) {
+    if !(permit.caller.is_last_use() && token.hash() == permit.caller.entry().hash()) {
         token::end_token(permit.context, &mut txn, &token, random)?;
     }
     Ok(Plan { txn, response: () })
@@ -66,11 +67,15 @@ pub fn revoke_prefix(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, LeaseError> {
     if permit.has_sudo() {
-        return Ok(mark(permit.context, permit.action.prefix(), random)?);
+        return Ok(write_prefix_tombstone(
+            permit.context,
+            permit.action.prefix(),
+            random,
+        )?);
     }
-    if token::makes_tokens(permit.action.prefix()) {
-        let what = "revoke tokens by path prefix";
-        return Err(TokenError::from(Denied::NoSudo(what)).into());
+    if token::issues_tokens(permit.action.prefix()) {
+        let operation = "revoke tokens by path prefix";
+        return Err(TokenError::from(MissingPrivilege::NoSudo(operation)).into());
     }
     let mut txn = Txn::default();
     let barrier = permit.context.view.barrier();
@@ -80,7 +85,7 @@ pub fn revoke_prefix(
 }
 
 /// Revokes all leases under a prefix with one tombstone.
-pub(crate) fn mark(
+pub(crate) fn write_prefix_tombstone(
     context: Context<'_>,
     prefix: &Path,
     random: &mut dyn Random,
@@ -95,16 +100,16 @@ pub(crate) fn mark(
         .scan::<Leases>(range_of::<Leases>(chain.as_bytes()), 1)?;
     if !first.is_empty() {
         txn.insert::<PrefixTombstones>(barrier, &chain, &context.now, random)?;
-        txn.tell(Event {
+        txn.emit(Event {
             kind: EventKind::Revoked,
-            about: About::Prefix(prefix.clone()),
+            subject: EventSubject::Prefix(prefix.clone()),
             at: context.now,
             token: None,
             owner: None,
             expires: None,
         });
     }
-    if token::makes_tokens(prefix) {
+    if token::issues_tokens(prefix) {
         token::revoke_path(context, &mut txn, &chain, random)?;
     }
     Ok(Plan { txn, response: () })
@@ -124,14 +129,14 @@ fn revoke_own(
     if rows.len() > LEASES_REVOKED_AT_ONCE_MAX {
         return Err(LeasePrecondition::TooMany.into());
     }
-    let ended = Ended::new(EventKind::Revoked, permit.context.now);
+    let termination = Termination::new(EventKind::Revoked, permit.context.now);
     for row in rows {
         let (_, key) = row.key;
         let lease = view.get::<Leases>(&key)?;
         // A batch token's leases are also indexed under its parent, but the parent does not own
         // them.
         if let Some(lease) = lease.filter(|row| row.value.token == *permit.caller.entry().hash()) {
-            remove(view.barrier(), txn, &lease, ended);
+            remove(view.barrier(), txn, &lease, termination);
         }
     }
     Ok(())

@@ -4,7 +4,7 @@
 mod credentials;
 mod model;
 mod races;
-mod scenes;
+mod scenarios;
 mod watched;
 
 use super::*;
@@ -40,7 +40,7 @@ impl TestCluster {
         caller: &TokenId,
         under: &str,
         request: GrantRequest,
-    ) -> Result<Granted, LeaseError> {
+    ) -> Result<GrantedLease, LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             let action = GrantLease(path(under));
@@ -48,7 +48,7 @@ impl TestCluster {
         })
     }
 
-    fn granted(&mut self, caller: &TokenId, under: &str) -> LeaseId {
+    fn grant_default(&mut self, caller: &TokenId, under: &str) -> LeaseId {
         let granted = self.grant(caller, under, request(TtlRequest::Default));
         granted.unwrap().info.id
     }
@@ -65,7 +65,7 @@ impl TestCluster {
         caller: &TokenId,
         id: &LeaseId,
         by: TtlRequest,
-    ) -> Result<Renewed, LeaseError> {
+    ) -> Result<RenewedLease, LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             renew(
@@ -94,12 +94,12 @@ impl TestCluster {
     }
 
     /// Lists all lease IDs in pages of `limit`, and checks that the counts agree.
-    fn leases_of(&self, caller: &TokenId, prefix: &str, limit: usize) -> Vec<String> {
+    fn list_lease_ids(&self, caller: &TokenId, prefix: &str, limit: usize) -> Vec<String> {
         let prefix = Some(prefix).filter(|prefix| !prefix.is_empty()).map(path);
         let (mut ids, mut after) = (Vec::new(), None);
         loop {
-            let page = self.permitted(caller, &prefix, |permit| {
-                list(permit, Whose::Handled, after.as_ref(), limit)
+            let page = self.with_list_permit(caller, &prefix, |permit| {
+                list(permit, LeaseListScope::Managed, after.as_ref(), limit)
             });
             assert!(page.leases.len() <= limit);
             assert!(page.leases.iter().all(|lease| lease.payload.is_none()));
@@ -109,9 +109,10 @@ impl TestCluster {
                 break;
             }
         }
-        let counted = self.permitted(caller, &prefix, |permit| count(permit, None, None));
+        let counted = self.with_list_permit(caller, &prefix, |permit| count(permit, None, None));
         for by in [CountBy::Token, CountBy::Path, CountBy::Role] {
-            let parts = self.permitted(caller, &prefix, |permit| count(permit, None, Some(by)));
+            let parts =
+                self.with_list_permit(caller, &prefix, |permit| count(permit, None, Some(by)));
             let sum: u64 = parts.groups.values().map(|group| group.count).sum();
             assert_eq!(sum, counted.count);
             let depth = prefix.iter().flat_map(Path::segments).count();
@@ -122,17 +123,17 @@ impl TestCluster {
                     .collect::<Vec<_>>()
                     .join("/")
             };
-            let is_right = |(key, group): (&String, &Group)| {
+            let count_matches = |(key, group): (&String, &LeaseCountGroup)| {
                 group.count == ids.iter().filter(|id| group_of(id) == *key).count() as u64
             };
-            assert!(by != CountBy::Path || parts.groups.iter().all(is_right));
+            assert!(by != CountBy::Path || parts.groups.iter().all(count_matches));
         }
         assert_eq!((counted.count, counted.next), (ids.len() as u64, None));
         ids.sort();
         ids
     }
 
-    fn permitted<T>(
+    fn with_list_permit<T>(
         &self,
         caller: &TokenId,
         prefix: &Option<Path>,

@@ -7,13 +7,13 @@ use super::{LeaseError, LeaseInfo, ListLeases};
 use crate::{
     barrier::NameChain,
     state::{TokenLeases, key_of, range_of, successor},
-    token::{Entry, Permit, key_of_token_lease, lease_id_of, live},
+    token::{Permit, TokenEntry, find_by_hash, key_of_token_lease, lease_id_of},
     types::LeaseId,
 };
 
 /// Returns the valid token behind a lease ID, if the caller may manage it. Unknown and terminated
 /// tokens, and those the caller may not manage, all produce the same error.
-pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<Entry, LeaseError> {
+pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<TokenEntry, LeaseError> {
     let (context, view) = (permit.context, permit.context.view);
     let key = view.barrier().name_chain(id.segments());
     let Some(row) = view.get::<TokenLeases>(&key)? else {
@@ -24,21 +24,21 @@ pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<Entry, 
         // If the caller has just spent a use, its entry is newer than the stored row.
         return Ok(caller.entry().clone());
     }
-    let token = live(context, &row.value)?;
+    let token = find_by_hash(context, &row.value)?;
     token
-        .filter(|token| permit.has_sudo() && is_of(permit, token, &key))
+        .filter(|token| permit.has_sudo() && is_indexed_at(permit, token, &key))
         .ok_or_else(|| LeaseError::not_found(permit))
 }
 
 /// Returns whether the index row at `key` was written for this token.
-fn is_of<A>(permit: &Permit<'_, A>, token: &Entry, key: &NameChain) -> bool {
+fn is_indexed_at<A>(permit: &Permit<'_, A>, token: &TokenEntry, key: &NameChain) -> bool {
     let barrier = permit.context.view.barrier();
     key_of_token_lease(barrier, token.hash(), &token.record().path) == *key
 }
 
 /// Returns the details of a token's lease. Only the token itself sees its accessor, because
 /// permission to manage leases does not imply permission to manage tokens.
-pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &Entry) -> LeaseInfo {
+pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &TokenEntry) -> LeaseInfo {
     let record = token.record();
     let own = token.hash() == permit.caller.entry().hash();
     LeaseInfo {
@@ -73,8 +73,8 @@ pub(super) fn page(
     let last = view.last_key_if_more(&rows, end)?;
     let mut found = BTreeMap::new();
     for row in rows {
-        let token = live(context, &row.value)?;
-        let Some(token) = token.filter(|token| is_of(permit, token, &row.key)) else {
+        let token = find_by_hash(context, &row.value)?;
+        let Some(token) = token.filter(|token| is_indexed_at(permit, token, &row.key)) else {
             continue;
         };
         if let Some(id) = lease_id_of(view.barrier(), &token) {

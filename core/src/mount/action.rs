@@ -37,24 +37,24 @@ pub enum ManageMounts {
 impl Action for ManageMounts {
     fn required_access(&self) -> RequiredAccess<'_> {
         match self {
-            Self::Mount(path) => at(Operation::Update, path, ""),
-            Self::Unmount(path) => at(Operation::Delete, path, ""),
-            Self::Tune(path) => at(Operation::Update, path, "/tune"),
+            Self::Mount(path) => mount_access(Operation::Update, path, ""),
+            Self::Unmount(path) => mount_access(Operation::Delete, path, ""),
+            Self::Tune(path) => mount_access(Operation::Update, path, "/tune"),
             Self::Remount => RequiredAccess::new(Operation::Update, "sys/remount").root_protected(),
             Self::List => RequiredAccess::new(Operation::Read, "sys/mounts"),
             Self::ListAuth => RequiredAccess::new(Operation::Read, "sys/auth"),
             Self::ListVisible => {
-                RequiredAccess::new(Operation::Read, "sys/internal/ui/mounts").of_everybody()
+                RequiredAccess::new(Operation::Read, "sys/internal/ui/mounts").allow_any_token()
             }
-            Self::Read(path) => at(Operation::Read, path, ""),
-            Self::ReadTuning(path) => at(Operation::Read, path, "/tune"),
+            Self::Read(path) => mount_access(Operation::Read, path, ""),
+            Self::ReadTuning(path) => mount_access(Operation::Read, path, "/tune"),
             Self::ReadMove(id) => {
                 RequiredAccess::new(Operation::Read, format!("sys/remount/status/{id}"))
             }
             Self::Show(path, mount) => {
                 let path = format!("sys/internal/ui/mounts/{}", path.as_str());
                 RequiredAccess {
-                    or_in: mount.as_deref(),
+                    fallback_prefix: mount.as_deref(),
                     ..RequiredAccess::new(Operation::Read, path)
                 }
             }
@@ -64,12 +64,12 @@ impl Action for ManageMounts {
 
 /// Returns the access required to manage the mount at `path`. Auth methods control who can log in,
 /// so they also require `sudo`.
-fn at(operation: Operation, path: &Path, below: &str) -> RequiredAccess<'static> {
+fn mount_access(operation: Operation, path: &Path, suffix: &str) -> RequiredAccess<'static> {
     match path.as_str().strip_prefix("auth/") {
         Some(method) => {
-            RequiredAccess::new(operation, format!("sys/auth/{method}{below}")).root_protected()
+            RequiredAccess::new(operation, format!("sys/auth/{method}{suffix}")).root_protected()
         }
-        None => RequiredAccess::new(operation, format!("sys/mounts/{}{below}", path.as_str())),
+        None => RequiredAccess::new(operation, format!("sys/mounts/{}{suffix}", path.as_str())),
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     barrier::NameHash,
     state::{
-        AuditedInClear, MountAttributes, MountRecord, ReadError, RoleTokenType, TokenTuning, View,
+        AuditNonHmacKeys, MountAttributes, MountRecord, ReadError, RoleTokenType, TokenTuning, View,
     },
     token::tuning,
     types::{MountId, Path, UnixMillis},
@@ -39,26 +39,26 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         SYSTEM => ("system", "system endpoints"),
         _ => ("token", "token-based credentials"),
     };
-    let tuned = match path {
+    let ttls = match path {
         TOKENS => tuning(view)?,
         _ => TokenTuning::default(),
     };
     let id = built_in_id(view, path);
-    let short = hex::encode(id.as_bytes().get(..4).unwrap_or_default());
+    let short_id = hex::encode(id.as_bytes().get(..4).unwrap_or_default());
     Ok(MountRecord {
         path: Path::literal(path),
         id,
-        accessor: format!("{backend}_{short}"),
+        accessor: format!("{backend}_{short_id}"),
         description: description.to_owned(),
-        default_ttl: tuned.default_ttl,
-        max_ttl: tuned.max_ttl,
+        default_ttl: ttls.default_ttl,
+        max_ttl: ttls.max_ttl,
         created: UnixMillis::new(0),
         backend: backend.to_owned(),
         options: BTreeMap::new(),
         token_type: RoleTokenType::default(),
         moved_from: None,
         user_lockout: None,
-        audit: AuditedInClear::default(),
+        audit: AuditNonHmacKeys::default(),
         attributes: MountAttributes::default(),
         closing: false,
     })
@@ -68,5 +68,5 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
 pub fn built_in_id(view: &View<'_>, path: &'static str) -> MountId {
     // Stored names never contain "/", so this hash cannot collide with one.
     let hash = (view.barrier()).name_hash(&NameHash::ROOT, &format!("{path}/"));
-    MountId::of_name(&hash)
+    MountId::from_name_hash(&hash)
 }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, mem, num::NonZeroU32};
 
 use super::{
-    Kind, ManageMounts, MountError, MountInfo, MountPrecondition,
+    ManageMounts, MountError, MountInfo, MountKind, MountPrecondition,
     attributes::{AttributesChange, storable_attributes},
     table::{MountTable, is_built_in, is_reserved},
 };
@@ -12,7 +12,7 @@ use crate::{
     lease::{self, credential},
     random::{Random, array},
     state::{
-        AuditedInClear, BackendRows, KvConfigs, KvMetadatas, KvVersions, MountAttributes,
+        AuditNonHmacKeys, BackendRows, KvConfigs, KvMetadatas, KvVersions, MountAttributes,
         MountRecord, RoleTokenType, SecretNames, Secrets, Txn, UserLockout, range_of,
     },
     token::{Context, Permit, Plan, TokenError, revoke_path},
@@ -34,7 +34,7 @@ pub struct NewMount {
     /// The mount path.
     pub path: Path,
     /// Whether the backend is a secrets engine or an auth method.
-    pub kind: Kind,
+    pub kind: MountKind,
     /// The backend type. The caller must have checked that it exists and accepts `options`.
     pub backend: String,
     /// Backend-specific options.
@@ -48,14 +48,14 @@ pub struct NewMount {
     /// The type of tokens that an auth method issues.
     pub token_type: RoleTokenType,
     /// The fields that audit records show in plaintext.
-    pub audit: AuditedInClear,
+    pub audit: AuditNonHmacKeys,
     /// Settings that are only stored and returned.
     pub attributes: MountAttributes,
 }
 
 /// An update to a mount. `None` keeps the current value.
 #[derive(Clone, Debug, Default)]
-pub struct Change {
+pub struct MountChange {
     /// A human-readable description.
     pub description: Option<String>,
     /// The default TTL. `Some(None)` resets it to the system default.
@@ -91,7 +91,7 @@ pub struct LockoutChange {
 }
 
 impl LockoutChange {
-    fn of(self, old: UserLockout) -> UserLockout {
+    fn apply(self, old: UserLockout) -> UserLockout {
         UserLockout {
             disabled: self.disabled.unwrap_or(old.disabled),
             threshold: self.threshold.unwrap_or(old.threshold),
@@ -114,8 +114,8 @@ pub fn mount(
         return Err(MountPrecondition::TooMany.into());
     }
     let prefix = match new.kind {
-        Kind::Secrets => "",
-        Kind::Auth => "auth_",
+        MountKind::Secrets => "",
+        MountKind::Auth => "auth_",
     };
     let random_part: [u8; ACCESSOR_RANDOM_BYTES] = array(random);
     let record = MountRecord {
@@ -135,7 +135,7 @@ pub fn mount(
         attributes: storable_attributes(context.view, new.attributes)?,
         closing: false,
     };
-    check(&record, context.ttl.max_ttl())?;
+    validate(&record, context.ttl.max_ttl())?;
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
     let mut txn = Txn::default();
@@ -159,22 +159,22 @@ pub fn unmount(
     }
     let mut table = MountTable::load(context.view)?;
     let mut txn = Txn::default();
-    let Some(at) = table.position(path) else {
+    let Some(index) = table.position(path) else {
         return Ok(Plan {
             txn,
             response: false,
         });
     };
-    if has_credentials(context, table.mounts().get(at))? {
-        if let Some(mount) = table.mounts_mut().get_mut(at) {
+    if has_credentials(context, table.mounts().get(index))? {
+        if let Some(mount) = table.mounts_mut().get_mut(index) {
             mount.closing = true;
         }
-        txn.append(end_leases(context, path, random)?);
+        txn.append(revoke_leases(context, path, random)?);
     } else {
-        let gone = table.mounts_mut().remove(at);
-        delete(&mut txn, &gone);
-        if gone.kind() == Kind::Auth {
-            end_logins(context, &mut txn, path, random)?;
+        let removed = table.mounts_mut().remove(index);
+        delete_data(&mut txn, &removed);
+        if removed.kind() == MountKind::Auth {
+            revoke_tokens(context, &mut txn, path, random)?;
         }
     }
     table.store(context.view, &mut txn, random)?;
@@ -186,29 +186,29 @@ pub fn unmount(
 
 /// Deletes a mount's data. Concurrent writes to the mount have read the mount table, so they
 /// conflict and are planned again.
-fn delete(txn: &mut Txn, gone: &MountRecord) {
-    let id = gone.id.as_bytes();
+fn delete_data(txn: &mut Txn, removed: &MountRecord) {
+    let id = removed.id.as_bytes();
     txn.delete_range(range_of::<SecretNames>(id));
     txn.delete_range(range_of::<Secrets>(id));
     txn.delete_range(range_of::<KvMetadatas>(id));
     txn.delete_range(range_of::<KvVersions>(id));
-    txn.delete::<KvConfigs>(&gone.id);
+    txn.delete::<KvConfigs>(&removed.id);
     txn.delete_range(range_of::<BackendRows>(id));
 }
 
 fn has_credentials(context: Context<'_>, mount: Option<&MountRecord>) -> Result<bool, MountError> {
     match mount {
-        Some(mount) => Ok(credential::has_any(context.view, &mount.id)?),
+        Some(mount) => Ok(credential::mount_has_credentials(context.view, &mount.id)?),
         None => Ok(false),
     }
 }
 
-fn end_leases(
+fn revoke_leases(
     context: Context<'_>,
     path: &Path,
     random: &mut dyn Random,
 ) -> Result<Txn, MountError> {
-    Ok(lease::mark(context, path, random)?.txn)
+    Ok(lease::write_prefix_tombstone(context, path, random)?.txn)
 }
 
 /// Returns the ID of the mount at `path` if it has external credentials that must be revoked before
@@ -221,7 +221,9 @@ pub fn waits_for_credentials(
     path: &Path,
 ) -> Result<Option<MountId>, MountError> {
     let table = MountTable::load(context.view)?;
-    let mount = table.position(path).and_then(|at| table.mounts().get(at));
+    let mount = table
+        .position(path)
+        .and_then(|index| table.mounts().get(index));
     let waits = has_credentials(context, mount)?;
     Ok(mount.filter(|_| waits).map(|mount| mount.id))
 }
@@ -231,23 +233,25 @@ pub fn waits_for_credentials(
 ///
 /// # Errors
 /// Storage cannot be read, or the mount table cannot be encrypted.
-pub fn finish(context: Context<'_>, random: &mut dyn Random) -> Result<Txn, MountError> {
+pub fn finish_unmounts(context: Context<'_>, random: &mut dyn Random) -> Result<Txn, MountError> {
     let mut txn = Txn::default();
-    let known = context.cache.mounts.of(context.view)?;
+    let known = context.cache.mounts.singleton(context.view)?;
     let mut known = known.iter().flat_map(|mounts| mounts.iter());
     if !known.any(|mount| mount.closing) {
         return Ok(txn);
     }
     let mut table = MountTable::load(context.view)?;
-    let mut gone = Vec::new();
+    let mut removed = Vec::new();
     for mount in table.mounts().iter().filter(|mount| mount.closing) {
         if !has_credentials(context, Some(mount))? {
-            delete(&mut txn, mount);
-            gone.push(mount.id);
+            delete_data(&mut txn, mount);
+            removed.push(mount.id);
         }
     }
-    if !gone.is_empty() {
-        table.mounts_mut().retain(|mount| !gone.contains(&mount.id));
+    if !removed.is_empty() {
+        table
+            .mounts_mut()
+            .retain(|mount| !removed.contains(&mount.id));
         table.store(context.view, &mut txn, random)?;
     }
     Ok(txn)
@@ -257,7 +261,7 @@ pub fn finish(context: Context<'_>, random: &mut dyn Random) -> Result<Txn, Moun
 pub fn tune(
     permit: &Permit<'_, ManageMounts>,
     path: &Path,
-    change: Change,
+    change: MountChange,
     random: &mut dyn Random,
 ) -> Result<Plan<MountInfo>, MountError> {
     let context = permit.context;
@@ -269,7 +273,7 @@ pub fn tune(
         record.max_ttl = change.max_ttl.unwrap_or(record.max_ttl);
         record.token_type = change.token_type.unwrap_or(record.token_type);
         if let Some(change) = change.user_lockout {
-            record.user_lockout = Some(change.of(record.user_lockout.unwrap_or_default()));
+            record.user_lockout = Some(change.apply(record.user_lockout.unwrap_or_default()));
         }
         let audit = &mut record.audit;
         audit.request = change
@@ -280,7 +284,7 @@ pub fn tune(
         record.attributes = storable_attributes(context.view, attributes)?;
         let version = record.version();
         record.options.extend(change.options);
-        check(record, context.ttl.max_ttl())?;
+        validate(record, context.ttl.max_ttl())?;
         match record.version() < version {
             true => Err(MountPrecondition::Downgrade.into()),
             false => Ok(()),
@@ -303,17 +307,17 @@ pub fn remount(
         record.moved_from = Some(std::mem::replace(&mut record.path, to));
         Ok(())
     })?;
-    if Kind::at(from) == Kind::Auth {
-        end_logins(permit.context, &mut plan.txn, from, random)?;
+    if MountKind::for_path(from) == MountKind::Auth {
+        revoke_tokens(permit.context, &mut plan.txn, from, random)?;
     } else if has_credentials(permit.context, Some(&plan.response.mount))? {
-        let ended = end_leases(permit.context, from, random)?;
-        plan.txn.append(ended);
+        let revocation = revoke_leases(permit.context, from, random)?;
+        plan.txn.append(revocation);
     }
     Ok(plan)
 }
 
 /// Revokes all tokens issued by the auth method at `path`.
-fn end_logins(
+fn revoke_tokens(
     context: Context<'_>,
     txn: &mut Txn,
     path: &Path,
@@ -335,9 +339,9 @@ fn edit(
         return Err(MountPrecondition::BuiltIn.into());
     }
     let mut table = MountTable::load(context.view)?;
-    let at = table.position(path);
-    let at = at.ok_or_else(|| MountError::NoMount(path.clone()))?;
-    let mut record = table.mounts_mut().remove(at);
+    let index = table.position(path);
+    let index = index.ok_or_else(|| MountError::NoMount(path.clone()))?;
+    let mut record = table.mounts_mut().remove(index);
     change(&table, &mut record)?;
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
@@ -347,15 +351,15 @@ fn edit(
 }
 
 /// Validates a mount record.
-fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
-    let refuse = |field, problem: String| Err(MountError::argument(field, problem));
-    let is_text = |text: &String| !text.chars().any(char::is_control);
+fn validate(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
+    let invalid = |field, problem: String| Err(MountError::argument(field, problem));
+    let is_printable = |text: &String| !text.chars().any(char::is_control);
     let text = &record.description;
-    if text.len() > MOUNT_DESCRIPTION_BYTES_MAX || !is_text(text) {
+    if text.len() > MOUNT_DESCRIPTION_BYTES_MAX || !is_printable(text) {
         let problem = format!(
             "must be at most {MOUNT_DESCRIPTION_BYTES_MAX} bytes, without control characters"
         );
-        return refuse("description", problem);
+        return invalid("description", problem);
     }
     let options = || {
         record
@@ -365,33 +369,33 @@ fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
     };
     // Options are read on every request to a mount, so they must stay small.
     if options().map(String::len).sum::<usize>() > MOUNT_OPTIONS_BYTES_MAX
-        || !options().all(is_text)
+        || !options().all(is_printable)
     {
         let problem =
             format!("must be at most {MOUNT_OPTIONS_BYTES_MAX} bytes, without control characters");
-        return refuse("options", problem);
+        return invalid("options", problem);
     }
     for (field, names) in [
         ("audit_non_hmac_request_keys", &record.audit.request),
         ("audit_non_hmac_response_keys", &record.audit.response),
     ] {
         let bytes: usize = names.iter().map(String::len).sum();
-        if bytes > MOUNT_AUDIT_KEYS_BYTES_MAX || !names.iter().all(is_text) {
+        if bytes > MOUNT_AUDIT_KEYS_BYTES_MAX || !names.iter().all(is_printable) {
             let problem = format!(
                 "must be at most {MOUNT_AUDIT_KEYS_BYTES_MAX} bytes, without control \
                      characters"
             );
-            return refuse(field, problem);
+            return invalid(field, problem);
         }
     }
     if record.version() == 0 {
-        return refuse("options", "version must be a positive integer".to_owned());
+        return invalid("options", "version must be a positive integer".to_owned());
     }
-    if record.kind() != Kind::Auth && record.token_type != RoleTokenType::default() {
-        return refuse("token_type", "can only be set on auth methods".to_owned());
+    if record.kind() != MountKind::Auth && record.token_type != RoleTokenType::default() {
+        return invalid("token_type", "can only be set on auth methods".to_owned());
     }
-    if record.kind() != Kind::Auth && record.user_lockout.is_some() {
-        return refuse(
+    if record.kind() != MountKind::Auth && record.user_lockout.is_some() {
+        return invalid(
             "user_lockout_config",
             "can only be set on auth methods".to_owned(),
         );
@@ -399,7 +403,7 @@ fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
     let max = record.max_ttl.unwrap_or(system_max);
     if record.default_ttl.is_some_and(|default| default > max) {
         let problem = "must not exceed the mount's maximum TTL".to_owned();
-        return refuse("default_lease_ttl", problem);
+        return invalid("default_lease_ttl", problem);
     }
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! Read-only queries on mounts, including the built-in ones.
 
 use super::{
-    Kind, ManageMounts, MountError,
+    ManageMounts, MountError, MountKind,
     built_in::{BUILT_IN, PASSWORD_POLICIES, built_in},
-    route::owner,
+    route::resolve_mount,
 };
 use crate::{
     state::{MountRecord, ReadError},
@@ -23,12 +23,12 @@ pub struct MountInfo {
 impl MountInfo {
     pub(super) fn new(mount: MountRecord, system: &TtlConfig) -> Self {
         Self {
-            effective: mount.bounds(system),
+            effective: mount.effective_ttls(system),
             mount,
         }
     }
 
-    fn without_past(mut self) -> Self {
+    fn without_previous_path(mut self) -> Self {
         self.mount.moved_from = None;
         self
     }
@@ -37,7 +37,7 @@ impl MountInfo {
 impl MountRecord {
     /// Returns the mount's effective TTLs. The default is capped by the maximum, even if it comes
     /// from the system.
-    pub fn bounds(&self, system: &TtlConfig) -> TtlConfig {
+    pub fn effective_ttls(&self, system: &TtlConfig) -> TtlConfig {
         let max = self.max_ttl.unwrap_or(system.max_ttl());
         let default = self.default_ttl.unwrap_or(system.default_ttl()).min(max);
         // The TTLs were validated when they were written, but the system's may have changed since.
@@ -48,17 +48,17 @@ impl MountRecord {
 /// Lists the mounts that the permit covers, sorted by path. [`ManageMounts::ListVisible`] omits
 /// each mount's previous path, which only mount managers may see.
 pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountError> {
-    let mut mounts = all(permit.context)?;
+    let mut mounts = all_mounts(permit.context)?;
     match permit.action {
-        ManageMounts::ListAuth => mounts.retain(|found| found.mount.kind() == Kind::Auth),
+        ManageMounts::ListAuth => mounts.retain(|info| info.mount.kind() == MountKind::Auth),
         ManageMounts::ListVisible => {
-            let looks = mounts
+            let lookups = mounts
                 .iter()
-                .map(|found| show(&found.mount.path, Some(&found.mount)));
-            let allowed = allowed(permit.context, &permit.caller, looks)?;
-            let shown = mounts.into_iter().zip(allowed);
-            let shown = shown.filter_map(|(found, allowed)| allowed.then_some(found));
-            return Ok(shown.map(MountInfo::without_past).collect());
+                .map(|info| show_action(&info.mount.path, Some(&info.mount)));
+            let allowed = allowed(permit.context, &permit.caller, lookups)?;
+            let visible = mounts.into_iter().zip(allowed);
+            let visible = visible.filter_map(|(info, allowed)| allowed.then_some(info));
+            return Ok(visible.map(MountInfo::without_previous_path).collect());
         }
         _ => {}
     }
@@ -70,22 +70,22 @@ pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountEr
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn to_show(context: Context<'_>, path: &Path) -> Result<ManageMounts, MountError> {
-    let found = owner(context, path)?.map(|(mount, _)| mount);
-    Ok(show(path, found.as_ref()))
+pub fn lookup_action(context: Context<'_>, path: &Path) -> Result<ManageMounts, MountError> {
+    let found = resolve_mount(context, path)?.map(|(mount, _)| mount);
+    Ok(show_action(path, found.as_ref()))
 }
 
 /// Returns the mount that the permit's action identifies: by its path, by its ID, or by a path that
 /// it serves.
 pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> {
-    let find = |is_it: &dyn Fn(&MountRecord) -> bool| {
-        let mut mounts = all(permit.context)?.into_iter();
-        Ok::<_, ReadError>(mounts.find(|found| is_it(&found.mount)))
+    let find = |is_match: &dyn Fn(&MountRecord) -> bool| {
+        let mut mounts = all_mounts(permit.context)?.into_iter();
+        Ok::<_, ReadError>(mounts.find(|info| is_match(&info.mount)))
     };
     match &permit.action {
         ManageMounts::Show(path, _) => {
-            let (mount, _) = owner(permit.context, path)?.ok_or(MountError::NotFound)?;
-            Ok(MountInfo::new(mount, permit.context.ttl).without_past())
+            let (mount, _) = resolve_mount(permit.context, path)?.ok_or(MountError::NotFound)?;
+            Ok(MountInfo::new(mount, permit.context.ttl).without_previous_path())
         }
         // A mount keeps its ID when it moves.
         ManageMounts::ReadMove(id) => find(&|mount| mount.id == *id)?.ok_or(MountError::NotFound),
@@ -96,8 +96,8 @@ pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> 
     }
 }
 
-fn all(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
-    let table = context.cache.mounts.of(context.view)?;
+fn all_mounts(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
+    let table = context.cache.mounts.singleton(context.view)?;
     let mut all: Vec<_> = table
         .iter()
         .flat_map(|table| table.iter().cloned())
@@ -109,14 +109,14 @@ fn all(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
         all.push(built_in(context.view, path)?);
     }
     all.sort_by(|one, other| one.path.as_str().cmp(other.path.as_str()));
-    let shown = all
+    let infos = all
         .into_iter()
         .map(|mount| MountInfo::new(mount, context.ttl));
-    Ok(shown.collect())
+    Ok(infos.collect())
 }
 
 /// Returns the action for looking up `path`, which `mount` serves.
-fn show(path: &Path, mount: Option<&MountRecord>) -> ManageMounts {
+fn show_action(path: &Path, mount: Option<&MountRecord>) -> ManageMounts {
     let mount = mount.map(|mount| mount.path.as_str().to_owned());
     ManageMounts::Show(path.clone(), mount)
 }

@@ -1,20 +1,20 @@
 //! Distinguishes secrets engines from auth methods. A mount's path determines its kind.
 
-use crate::{state::MountRecord, token::makes_tokens, types::Path};
+use crate::{state::MountRecord, token::issues_tokens, types::Path};
 
 /// The kind of a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MountKind {
     /// A secrets engine, which stores or generates secrets.
     Secrets,
     /// An auth method, which issues tokens to authenticated clients. Always mounted under `auth/`.
     Auth,
 }
 
-impl Kind {
+impl MountKind {
     /// Returns the kind of a mount at `path`.
-    pub fn at(path: &Path) -> Self {
-        match makes_tokens(path) {
+    pub fn for_path(path: &Path) -> Self {
+        match issues_tokens(path) {
             true => Self::Auth,
             false => Self::Secrets,
         }
@@ -23,7 +23,7 @@ impl Kind {
 
 impl MountRecord {
     /// Returns the mount's kind.
-    pub fn kind(&self) -> Kind {
-        Kind::at(&self.path)
+    pub fn kind(&self) -> MountKind {
+        MountKind::for_path(&self.path)
     }
 }

@@ -18,12 +18,13 @@ pub use action::{ManageMounts, UseSecrets};
 pub use attributes::AttributesChange;
 pub use built_in::{PASSWORD_POLICIES, built_in_id};
 pub use change::{
-    Change, LockoutChange, NewMount, finish, mount, remount, tune, unmount, waits_for_credentials,
+    LockoutChange, MountChange, NewMount, finish_unmounts, mount, remount, tune, unmount,
+    waits_for_credentials,
 };
 pub use error::{MountError, MountPrecondition};
-pub use info::{MountInfo, list, read, to_show};
-pub use kind::Kind;
-pub use route::{Route, answering, route};
+pub use info::{MountInfo, list, lookup_action, read};
+pub use kind::MountKind;
+pub use route::{Route, mount_for_path, route};
 
 #[cfg(test)]
 mod tests;

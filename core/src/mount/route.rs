@@ -3,7 +3,7 @@
 use super::{
     MountError,
     built_in::{BUILT_IN, built_in, has_services},
-    table::rest,
+    table::strip_mount,
 };
 use crate::{
     state::{MountRecord, ReadError},
@@ -17,7 +17,7 @@ pub struct Route<'p> {
     /// The mount that serves the path.
     pub mount: MountRecord,
     /// The path segments after the mount path. May be empty.
-    pub below: Vec<&'p str>,
+    pub subpath: Vec<&'p str>,
 }
 
 /// Routes a path to a backend. The mount table enters the read set, so a concurrent mount change
@@ -26,13 +26,13 @@ pub struct Route<'p> {
 /// # Errors
 /// No mount serves the path, or it belongs to the system or token services.
 pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, MountError> {
-    match owner(context, path)? {
+    match resolve_mount(context, path)? {
         None => Err(MountError::NotFound),
         Some((mount, _)) if has_services(&mount) => Err(MountError::Reserved),
         Some((mount, _)) if mount.closing => Err(MountError::NotFound),
-        Some((mount, below)) => Ok(Route {
+        Some((mount, subpath)) => Ok(Route {
             mount,
-            below: below.split('/').filter(|part| !part.is_empty()).collect(),
+            subpath: subpath.split('/').filter(|part| !part.is_empty()).collect(),
         }),
     }
 }
@@ -41,24 +41,24 @@ pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, Moun
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn answering(context: Context<'_>, path: &Path) -> Result<Option<MountRecord>, ReadError> {
-    Ok(owner(context, path)?.map(|(mount, _)| mount))
+pub fn mount_for_path(context: Context<'_>, path: &Path) -> Result<Option<MountRecord>, ReadError> {
+    Ok(resolve_mount(context, path)?.map(|(mount, _)| mount))
 }
 
 /// Returns the mount that serves `path`, and the path relative to that mount.
-pub(super) fn owner<'p>(
+pub(super) fn resolve_mount<'p>(
     context: Context<'_>,
     path: &'p Path,
 ) -> Result<Option<(MountRecord, &'p str)>, ReadError> {
     for name in BUILT_IN {
-        if let Some(below) = rest(name, path) {
-            return Ok(Some((built_in(context.view, name)?, below)));
+        if let Some(subpath) = strip_mount(name, path) {
+            return Ok(Some((built_in(context.view, name)?, subpath)));
         }
     }
-    let table = context.cache.mounts.of(context.view)?;
+    let table = context.cache.mounts.singleton(context.view)?;
     let mut mounts = table.iter().flat_map(|table| table.iter());
     Ok(mounts.find_map(|mount| {
-        let below = rest(mount.path.as_str(), path)?;
-        Some((mount.clone(), below))
+        let subpath = strip_mount(mount.path.as_str(), path)?;
+        Some((mount.clone(), subpath))
     }))
 }

@@ -1,7 +1,7 @@
 //! Loads and updates the mount table, and defines the reserved paths.
 
 use super::{
-    Kind, MountError,
+    MountError, MountKind,
     built_in::{BUILT_IN, CUBBYHOLE, IDENTITY},
 };
 use crate::{
@@ -72,24 +72,28 @@ impl MountTable {
         &self,
         field: &'static str,
         path: &Path,
-        kind: Kind,
+        kind: MountKind,
     ) -> Result<(), MountError> {
-        let refuse = |problem: &'static str| Err(MountError::argument(field, problem));
+        let invalid = |problem: &'static str| Err(MountError::argument(field, problem));
         let first = path.segments().next().unwrap_or_default();
         match kind {
-            Kind::Auth if Kind::at(path) != Kind::Auth || path.segments().count() < 2 => {
-                return refuse("an auth method must be mounted under auth/");
+            MountKind::Auth
+                if MountKind::for_path(path) != MountKind::Auth || path.segments().count() < 2 =>
+            {
+                return invalid("an auth method must be mounted under auth/");
             }
-            Kind::Secrets if RESERVED.contains(&first) => {
-                return refuse("secrets engines cannot be mounted at or under this reserved path");
+            MountKind::Secrets if RESERVED.contains(&first) => {
+                return invalid("secrets engines cannot be mounted at or under this reserved path");
             }
             _ => {}
         }
         if path.as_str().contains(['*', '+']) {
-            return refuse("a mount path must not contain * or +, which are wildcards in policies");
+            return invalid(
+                "a mount path must not contain * or +, which are wildcards in policies",
+            );
         }
         if path.segments().last() == Some(TUNE) {
-            return refuse(
+            return invalid(
                 "a mount path must not end in \"tune\", because policies use that path to \
                  authorize tuning the parent mount",
             );
@@ -105,12 +109,12 @@ impl MountTable {
 
 /// Returns whether `mount` is a whole-segment prefix of `path`, or equal to it.
 pub(super) fn covers(mount: &Path, path: &Path) -> bool {
-    rest(mount.as_str(), path).is_some()
+    strip_mount(mount.as_str(), path).is_some()
 }
 
 /// Returns `path` relative to `mount`, or `None` if it is outside the mount. The result is empty
 /// for the mount path itself.
-pub(super) fn rest<'p>(mount: &str, path: &'p Path) -> Option<&'p str> {
+pub(super) fn strip_mount<'p>(mount: &str, path: &'p Path) -> Option<&'p str> {
     let rest = path.as_str().strip_prefix(mount)?;
     match rest {
         "" => Some(""),

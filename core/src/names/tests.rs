@@ -15,38 +15,38 @@ use crate::{
 };
 
 fn commit(
-    world: &mut TestCluster,
+    cluster: &mut TestCluster,
     change: impl FnOnce(&View<'_>, &mut Txn, &mut dyn Random) -> Result<(), NameError>,
 ) {
     let mut txn = Txn::default();
-    let mut random = TestRandom::new(world.random.next_u64());
-    let view = View::new(&world.store, &world.barrier);
+    let mut random = TestRandom::new(cluster.random.next_u64());
+    let view = View::new(&cluster.store, &cluster.barrier);
     change(&view, &mut txn, &mut random).unwrap();
-    world.apply(txn);
+    cluster.apply(txn);
 }
 
-fn add(world: &mut TestCluster, mount: MountId, path: &str) {
+fn add(cluster: &mut TestCluster, mount: MountId, path: &str) {
     let segments: Vec<_> = path.split('/').collect();
-    commit(world, |view, txn, random| {
-        Place::new(view.barrier(), mount, &segments).add(view, txn, random)
+    commit(cluster, |view, txn, random| {
+        NamePath::new(view.barrier(), mount, &segments).add(view, txn, random)
     });
 }
 
-fn remove(world: &mut TestCluster, mount: MountId, path: &str) {
+fn remove(cluster: &mut TestCluster, mount: MountId, path: &str) {
     let segments: Vec<_> = path.split('/').collect();
-    commit(world, |view, txn, random| {
-        Place::new(view.barrier(), mount, &segments).remove(view, txn, random)
+    commit(cluster, |view, txn, random| {
+        NamePath::new(view.barrier(), mount, &segments).remove(view, txn, random)
     });
 }
 
 /// Lists all names in a directory in pages of `limit`, and sorts them.
-fn list(world: &TestCluster, mount: MountId, folder: &str, limit: usize) -> Vec<String> {
+fn list(cluster: &TestCluster, mount: MountId, folder: &str, limit: usize) -> Vec<String> {
     let segments: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).collect();
-    let view = View::new(&world.store, &world.barrier);
-    let place = Place::new(&world.barrier, mount, &segments);
+    let view = View::new(&cluster.store, &cluster.barrier);
+    let name_path = NamePath::new(&cluster.barrier, mount, &segments);
     let (mut names, mut after) = (Vec::new(), None);
     loop {
-        let page = place.list(&view, after.as_ref(), limit).unwrap();
+        let page = name_path.list(&view, after.as_ref(), limit).unwrap();
         names.extend(page.names);
         after = page.next;
         if after.is_none() {
@@ -60,25 +60,25 @@ fn list(world: &TestCluster, mount: MountId, folder: &str, limit: usize) -> Vec<
 /// Lists all secrets under a directory in pages of `limit` rows. `between_pages` may change the
 /// state after each page.
 fn walk(
-    world: &mut TestCluster,
+    cluster: &mut TestCluster,
     mount: MountId,
     folder: &str,
     limit: usize,
-    mut meanwhile: impl FnMut(&mut TestCluster),
+    mut between_pages: impl FnMut(&mut TestCluster),
 ) -> Vec<String> {
     let (mut paths, mut after) = (Vec::new(), NameChain::default());
     loop {
         let segments: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).collect();
-        let view = View::new(&world.store, &world.barrier);
-        let place = Place::new(&world.barrier, mount, &segments);
-        let page = place.walk(&view, &after, limit).unwrap();
+        let view = View::new(&cluster.store, &cluster.barrier);
+        let name_path = NamePath::new(&cluster.barrier, mount, &segments);
+        let page = name_path.walk(&view, &after, limit).unwrap();
         assert!(page.paths.len() <= limit);
         paths.extend(page.paths);
         after = page.next;
         if after.is_empty() {
             return paths;
         }
-        meanwhile(world);
+        between_pages(cluster);
     }
 }
 
@@ -107,64 +107,67 @@ proptest! {
         seed in any::<u64>(),
         steps in prop::collection::vec(("[ab](/[ab]){0,3}", any::<bool>()), 1..40),
     ) {
-        let mut world = TestCluster::new(seed);
-        let mount = MountId::issue(&mut world.random);
+        let mut cluster = TestCluster::new(seed);
+        let mount = MountId::issue(&mut cluster.random);
         let mut paths = BTreeSet::new();
         for (path, adds) in steps {
             if adds {
-                add(&mut world, mount, &path);
+                add(&mut cluster, mount, &path);
                 paths.insert(path);
             } else if paths.remove(&path) {
-                remove(&mut world, mount, &path);
+                remove(&mut cluster, mount, &path);
             }
             for folder in ["", "a", "b", "a/b", "b/a/a"] {
-                let shown = list(&world, mount, folder, 1 + paths.len() % 3);
+                let shown = list(&cluster, mount, folder, 1 + paths.len() % 3);
                 prop_assert_eq!(shown, expected(&paths, folder), "{}", folder);
                 let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
                 let below = paths.iter().filter_map(|path| path.strip_prefix(&prefix));
-                let mut walked = walk(&mut world, mount, folder, 1 + paths.len() % 4, |_| {});
+                let mut walked = walk(&mut cluster, mount, folder, 1 + paths.len() % 4, |_| {});
                 walked.sort();
                 prop_assert!(below.eq(&walked), "{}: {:?}", folder, walked);
             }
         }
         for path in paths {
-            remove(&mut world, mount, &path);
+            remove(&mut cluster, mount, &path);
         }
         // No rows remain.
-        prop_assert!(world.rows::<SecretNames>().is_empty());
+        prop_assert!(cluster.rows::<SecretNames>().is_empty());
     }
 }
 
 #[test]
-fn equal_names_in_two_mounts_look_different() {
-    let mut world = TestCluster::new(1);
-    let one = MountId::issue(&mut world.random);
-    let two = MountId::issue(&mut world.random);
-    let key = |mount| Place::new(&world.barrier, mount, &["a", "b"]).key().1;
+fn equal_names_in_two_mounts_have_different_keys() {
+    let mut cluster = TestCluster::new(1);
+    let one = MountId::issue(&mut cluster.random);
+    let two = MountId::issue(&mut cluster.random);
+    let key = |mount| NamePath::new(&cluster.barrier, mount, &["a", "b"]).key().1;
     assert_ne!(key(one), key(two));
-    assert_ne!(key(one), Place::new(&world.barrier, one, &["b"]).key().1);
+    assert_ne!(
+        key(one),
+        NamePath::new(&cluster.barrier, one, &["b"]).key().1
+    );
 }
 
 /// A paged walk returns every name that exists throughout exactly once, even if the directory that
 /// the previous page ended in is deleted.
 #[test]
-fn a_walk_goes_on_where_a_folder_has_gone() {
-    let mut world = TestCluster::new(2);
-    let mount = MountId::issue(&mut world.random);
+fn walk_continues_after_its_current_directory_is_deleted() {
+    let mut cluster = TestCluster::new(2);
+    let mount = MountId::issue(&mut cluster.random);
     let folders = ["a", "b", "c", "d"];
     for folder in folders {
         for name in ["x", "y", "z"] {
-            add(&mut world, mount, &format!("{folder}/in/{name}"));
+            add(&mut cluster, mount, &format!("{folder}/in/{name}"));
         }
     }
-    let whole = walk(&mut world, mount, "", 100, |_| {});
+    let whole = walk(&mut cluster, mount, "", 100, |_| {});
     assert_eq!(whole.len(), 12);
     // The first page ends inside the first directory, which is then deleted.
     let (first, _) = whole[0].split_once('/').unwrap();
-    let mut gone = Some(["x", "y", "z"].map(|name| format!("{first}/in/{name}")));
-    let seen = walk(&mut world, mount, "", 3, |world| {
-        for path in gone.take().into_iter().flatten() {
-            remove(world, mount, &path);
+    let mut to_delete = Some(["x", "y", "z"].map(|name| format!("{first}/in/{name}")));
+    let seen = walk(&mut cluster, mount, "", 3, |cluster| {
+        for path in to_delete.take().into_iter().flatten() {
+            remove(cluster, mount, &path);
         }
     });
     assert_eq!(seen[0], whole[0]);

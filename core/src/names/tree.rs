@@ -18,13 +18,13 @@ use crate::{
 /// A location in a mount's name tree: the mount's root, a directory or a secret. `Debug` hides the
 /// path.
 #[derive(Clone)]
-pub struct Place<'a> {
+pub struct NamePath<'a> {
     mount: MountId,
     /// The path segments and their hashes, starting at the root.
     steps: Vec<(&'a str, NameHash)>,
 }
 
-impl fmt::Debug for Place<'_> {
+impl fmt::Debug for NamePath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NamePath")
             .field("mount", &self.mount)
@@ -49,10 +49,10 @@ impl fmt::Debug for NamePage {
     }
 }
 
-impl<'a> Place<'a> {
+impl<'a> NamePath<'a> {
     /// Creates the path with these segments. No segments means the mount's root.
     pub fn new(barrier: &Barrier, mount: MountId, segments: &[&'a str]) -> Self {
-        let mut hash = top(mount);
+        let mut hash = root_hash(mount);
         let step = |segment: &&'a str| {
             hash = barrier.name_hash(&hash, segment);
             (*segment, hash)
@@ -69,14 +69,16 @@ impl<'a> Place<'a> {
     }
 
     fn hash(&self) -> NameHash {
-        self.steps.last().map_or(top(self.mount), |(_, hash)| *hash)
+        self.steps
+            .last()
+            .map_or(root_hash(self.mount), |(_, hash)| *hash)
     }
 
     /// Returns the key of the name row at `depth`, counted from 0.
     fn name_key(&self, depth: usize) -> Option<SecretNameKey> {
         let (_, name) = self.steps.get(depth)?;
         let folder = match depth.checked_sub(1) {
-            None => top(self.mount),
+            None => root_hash(self.mount),
             Some(above) => self.steps.get(above)?.1,
         };
         Some(SecretNameKey {
@@ -146,7 +148,7 @@ impl<'a> Place<'a> {
             }
             txn.delete::<SecretNames>(&key);
             // The range enters the read set, so a concurrently added name causes a conflict.
-            let folder = folder_range(self.mount, &key.folder);
+            let folder = directory_range(self.mount, &key.folder);
             let left = view.scan::<SecretNames>(folder, 2)?;
             if left.iter().any(|other| other.key != key) {
                 break;
@@ -163,7 +165,7 @@ impl<'a> Place<'a> {
         limit: usize,
     ) -> Result<NamePage, ReadError> {
         let limit = limit.clamp(1, PAGE_ROWS_MAX);
-        let range = range_behind(self.mount, self.hash(), after);
+        let range = range_after(self.mount, self.hash(), after);
         let rows = view.scan::<SecretNames>(range, limit)?;
         let next = rows.last().filter(|_| rows.len() >= limit);
         let next = next.map(|row| row.key.name);
@@ -197,22 +199,22 @@ pub enum NameError {
 }
 
 /// Returns the hash of the mount's root directory.
-fn top(mount: MountId) -> NameHash {
-    NameHash::of_mount(&mount)
+fn root_hash(mount: MountId) -> NameHash {
+    NameHash::for_mount(&mount)
 }
 
-fn folder_range(mount: MountId, folder: &NameHash) -> (bytes::Bytes, bytes::Bytes) {
+fn directory_range(mount: MountId, folder: &NameHash) -> (bytes::Bytes, bytes::Bytes) {
     let prefix = [mount.as_bytes().as_slice(), folder.as_bytes()].concat();
     range_of::<SecretNames>(&prefix)
 }
 
 /// Returns the key range of a directory's names after `after`.
-pub(super) fn range_behind(
+pub(super) fn range_after(
     mount: MountId,
     folder: NameHash,
     after: Option<&NameHash>,
 ) -> (bytes::Bytes, bytes::Bytes) {
-    let (start, end) = folder_range(mount, &folder);
+    let (start, end) = directory_range(mount, &folder);
     let Some(name) = after.copied() else {
         return (start, end);
     };

@@ -3,7 +3,7 @@
 
 use std::vec::IntoIter;
 
-use super::{Place, tree::range_behind};
+use super::{NamePath, tree::range_after};
 use crate::{
     barrier::{NameChain, NameHash},
     state::{ReadError, Row, SecretNameKey, SecretNames, View},
@@ -26,10 +26,10 @@ struct Level {
     /// The directory's path with a trailing slash. Empty for the starting directory.
     path: String,
     /// The last name visited.
-    passed: Option<NameHash>,
+    last_visited: Option<NameHash>,
     /// Buffered rows after that name. `has_more` is set if further rows may follow them.
     rows: IntoIter<Row<SecretNames>>,
-    goes_on: bool,
+    has_more: bool,
 }
 
 impl Level {
@@ -37,38 +37,38 @@ impl Level {
         Self {
             folder,
             path,
-            passed: None,
+            last_visited: None,
             rows: Vec::new().into_iter(),
-            goes_on: true,
+            has_more: true,
         }
     }
 
     /// Advances to the next name in the directory and returns its row.
-    fn pass(
+    fn advance(
         &mut self,
         view: &View<'_>,
         mount: MountId,
         limit: usize,
     ) -> Result<Option<Row<SecretNames>>, ReadError> {
-        if self.goes_on && self.rows.len() == 0 {
-            let range = range_behind(mount, self.folder, self.passed.as_ref());
+        if self.has_more && self.rows.len() == 0 {
+            let range = range_after(mount, self.folder, self.last_visited.as_ref());
             self.rows = view.peek::<SecretNames>(range, limit)?.into_iter();
-            self.goes_on = self.rows.len() >= limit;
+            self.has_more = self.rows.len() >= limit;
         }
         let row = self.rows.next();
         if let Some(row) = &row {
-            self.passed = Some(row.key.name);
+            self.last_visited = Some(row.key.name);
         }
         Ok(row)
     }
 
     /// Returns the path of a name in this directory.
-    fn path_of(&self, name: &str) -> String {
+    fn child_path(&self, name: &str) -> String {
         [&self.path, name].concat()
     }
 }
 
-impl Place<'_> {
+impl NamePath<'_> {
     /// Recursively lists the secrets under this directory, starting after the cursor `after`. At
     /// most `limit` rows are visited, including directories, so a page can be empty even if it is
     /// not the last.
@@ -81,14 +81,14 @@ impl Place<'_> {
         let limit = limit.clamp(1, PAGE_ROWS_MAX);
         let (mount, _) = self.key();
         let mut levels = self.levels(view, after)?;
-        let (mut paths, mut passed) = (Vec::new(), 0);
-        while let Some(level) = levels.last_mut().filter(|_| passed < limit) {
-            let Some(row) = level.pass(view, mount, limit - passed)? else {
+        let (mut paths, mut visited) = (Vec::new(), 0);
+        while let Some(level) = levels.last_mut().filter(|_| visited < limit) {
+            let Some(row) = level.advance(view, mount, limit - visited)? else {
                 levels.pop();
                 continue;
             };
-            passed += 1;
-            let path = level.path_of(&row.value.name);
+            visited += 1;
+            let path = level.child_path(&row.value.name);
             if row.value.folder {
                 levels.push(Level::new(row.key.name, [&path, "/"].concat()));
             }
@@ -96,7 +96,7 @@ impl Place<'_> {
                 paths.push(path);
             }
         }
-        let next = levels.iter().filter_map(|level| level.passed);
+        let next = levels.iter().filter_map(|level| level.last_visited);
         Ok(PathPage {
             paths,
             next: next.collect(),
@@ -112,17 +112,17 @@ impl Place<'_> {
             let Some(level) = levels.last_mut() else {
                 break;
             };
-            level.passed = Some(name);
+            level.last_visited = Some(name);
             let key = SecretNameKey {
                 mount,
                 folder,
                 name,
             };
-            let row = view.glance::<SecretNames>(&key)?;
+            let row = view.peek_row::<SecretNames>(&key)?;
             let Some(row) = row.filter(|row| row.value.folder) else {
                 break;
             };
-            let path = [&level.path_of(&row.value.name), "/"].concat();
+            let path = [&level.child_path(&row.value.name), "/"].concat();
             levels.push(Level::new(name, path));
             folder = name;
         }

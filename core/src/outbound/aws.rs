@@ -3,7 +3,7 @@
 use crate::types::Secret;
 
 /// The signing region of the global endpoints, which serve all of AWS except China and GovCloud.
-const MAIN_REGION: &str = "us-east-1";
+const GLOBAL_REGION: &str = "us-east-1";
 
 /// AWS credentials.
 #[derive(Clone, PartialEq, Eq)]
@@ -40,32 +40,32 @@ impl AwsEndpoint {
     /// Returns the IAM endpoint of the partition that contains `region`. A non-empty `url`
     /// overrides the address. `region` may be empty.
     pub fn iam(region: &str, url: &str) -> Self {
-        let (host, signed_for) = match region {
+        let (host, signing_region) = match region {
             region if region.starts_with("cn-") => {
                 ("iam.cn-north-1.amazonaws.com.cn", "cn-north-1")
             }
             region if region.starts_with("us-gov-") => {
                 ("iam.us-gov.amazonaws.com", "us-gov-west-1")
             }
-            _ => ("iam.amazonaws.com", MAIN_REGION),
+            _ => ("iam.amazonaws.com", GLOBAL_REGION),
         };
-        Self::at(url, host, signed_for)
+        Self::with_default_host(url, host, signing_region)
     }
 
     /// Returns the STS endpoint for `region`, or the global one if `region` is empty.
     pub fn sts(region: &str, url: &str) -> Self {
         match region {
-            "" => Self::at(url, "sts.amazonaws.com", MAIN_REGION),
-            region => Self::at(url, &regional("sts", region), region),
+            "" => Self::with_default_host(url, "sts.amazonaws.com", GLOBAL_REGION),
+            region => Self::with_default_host(url, &regional_host("sts", region), region),
         }
     }
 
     /// Returns the KMS endpoint for `region`.
     pub fn kms(region: &str, url: &str) -> Self {
-        Self::at(url, &regional("kms", region), region)
+        Self::with_default_host(url, &regional_host("kms", region), region)
     }
 
-    fn at(url: &str, host: &str, region: &str) -> Self {
+    fn with_default_host(url: &str, host: &str, region: &str) -> Self {
         Self {
             url: match url {
                 "" => format!("https://{host}/"),
@@ -76,7 +76,7 @@ impl AwsEndpoint {
     }
 }
 
-fn regional(service: &str, region: &str) -> String {
+fn regional_host(service: &str, region: &str) -> String {
     let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
     format!("{service}.{region}.amazonaws.com{suffix}")
 }
@@ -93,14 +93,14 @@ impl AwsValues {
 
     /// Returns the first value named `name`.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let named = self.0.iter().find(|(known, _)| known == name);
-        named.map(|(_, value)| value.expose().as_str())
+        let matching = self.0.iter().find(|(key, _)| key == name);
+        matching.map(|(_, value)| value.expose().as_str())
     }
 
     /// Returns all values named `name`.
     pub fn all<'v>(&'v self, name: &'v str) -> impl Iterator<Item = &'v str> {
-        let named = self.0.iter().filter(move |(known, _)| known == name);
-        named.map(|(_, value)| value.expose().as_str())
+        let matching = self.0.iter().filter(move |(key, _)| key == name);
+        matching.map(|(_, value)| value.expose().as_str())
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn services_are_where_aws_says() {
+    fn endpoints_match_the_aws_documentation() {
         for (endpoint, url, region) in [
             (
                 AwsEndpoint::iam("eu-west-1", ""),

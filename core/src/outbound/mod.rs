@@ -19,5 +19,5 @@ pub struct HttpsRequest {
     pub body: Zeroizing<Vec<u8>>,
     /// PEM-encoded CA certificates for verifying the server. If empty, the system's trust store is
     /// used.
-    pub authorities: String,
+    pub ca_certs: String,
 }

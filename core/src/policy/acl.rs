@@ -7,12 +7,12 @@ use std::num::NonZeroU32;
 
 use super::capability::{Capability, Operation};
 use super::decide::is_canonical;
-use super::demands::Demands;
 use super::index::HeadIndex;
 use super::pattern::Pattern;
+use super::requirements::Requirements;
 use super::rule::{Grant, Policy, Rule};
 use super::template::Identity;
-use crate::types::limits::ACL_RULES_LOOKED_INTO_MAX;
+use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
 use crate::types::{PolicyName, UnixMillis};
 
 /// The combined permissions of a token's policies. Compiled once and queried on every request.
@@ -22,19 +22,19 @@ pub struct Acl {
     pub(super) root: bool,
     /// Rules without wildcards, sorted by path, each with its index in `grants`.
     exact: Vec<(Box<str>, usize)>,
-    wild: HeadIndex,
+    wildcards: HeadIndex,
     /// Each rule's grant and origin.
-    pub(super) grants: Vec<(Grant, Source)>,
+    pub(super) grants: Vec<(Grant, RuleSource)>,
     /// The names of the source policies. Unnamed policies are omitted.
     pub(super) names: Vec<PolicyName>,
     /// The earliest expiry time of any rule, after which the ACL must be compiled again.
-    until: Option<UnixMillis>,
+    expires: Option<UnixMillis>,
     /// Whether any rule has parameter constraints.
-    judges_parameters: bool,
+    constrains_parameters: bool,
 }
 
 /// The origin of a rule, used to explain denials.
-pub(super) struct Source {
+pub(super) struct RuleSource {
     /// The rule's path, including wildcards.
     pub path: Box<str>,
     /// The policies that contain the rule, as indexes into the ACL's `names`.
@@ -54,60 +54,65 @@ impl Acl {
     pub fn compile(policies: &[&Policy], identity: Option<&Identity>, now: UnixMillis) -> Self {
         let mut merged: BTreeMap<Pattern, (Grant, Vec<usize>)> = BTreeMap::new();
         let mut names = Vec::new();
-        let lives = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
+        let is_unexpired = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
         let rules = policies.iter().flat_map(|policy| &policy.rules);
-        let until = rules.filter(lives).filter_map(|rule| rule.expires).min();
+        let expires = rules
+            .filter(is_unexpired)
+            .filter_map(|rule| rule.expires)
+            .min();
         for policy in policies {
-            let place = policy.name.as_ref().map(|_| names.len());
+            let policy_index = policy.name.as_ref().map(|_| names.len());
             names.extend(policy.name.clone());
-            for rule in policy.rules.iter().filter(lives) {
+            for rule in policy.rules.iter().filter(is_unexpired) {
                 let Some(pattern) = rule.path.fill(identity) else {
                     continue;
                 };
-                let (_, from) = merged
+                let (_, sources) = merged
                     .entry(pattern)
                     .and_modify(|(grant, _)| grant.merge(&rule.grant))
                     .or_insert_with(|| (rule.grant.clone(), Vec::new()));
-                from.extend(place.filter(|place| from.last() != Some(place)));
+                sources.extend(
+                    policy_index.filter(|policy_index| sources.last() != Some(policy_index)),
+                );
             }
         }
-        let (mut exact, mut wild) = (Vec::new(), Vec::new());
-        for (at, pattern) in merged.keys().enumerate() {
+        let (mut exact, mut wildcards) = (Vec::new(), Vec::new());
+        for (index, pattern) in merged.keys().enumerate() {
             if pattern.is_exact() {
-                exact.push((Box::from(pattern.head()), at));
+                exact.push((Box::from(pattern.head()), index));
             } else {
-                wild.push((pattern, at));
+                wildcards.push((pattern, index));
             }
         }
         exact.sort();
         let mut grants = merged.values();
-        let judges_parameters = grants.any(|(grant, _)| !grant.constraints.is_empty());
+        let constrains_parameters = grants.any(|(grant, _)| !grant.constraints.is_empty());
         Self {
-            judges_parameters,
+            constrains_parameters,
             root: policies.iter().any(|policy| policy.root),
-            wild: HeadIndex::new(wild),
+            wildcards: HeadIndex::new(wildcards),
             exact,
             grants: merged
                 .into_iter()
                 .map(|(pattern, (grant, policies))| {
                     let path = pattern.to_string().into();
-                    (grant, Source { path, policies })
+                    (grant, RuleSource { path, policies })
                 })
                 .collect(),
             names,
-            until,
+            expires,
         }
     }
 
     /// Returns whether no rule has expired since the ACL was compiled.
     pub fn is_current(&self, now: UnixMillis) -> bool {
-        self.until.is_none_or(|until| now < until)
+        self.expires.is_none_or(|expires| now < expires)
     }
 
     /// Returns whether any rule constrains parameters. If none does, the caller can skip collecting
     /// them.
-    pub fn judges_parameters(&self) -> bool {
-        self.judges_parameters && !self.root
+    pub fn constrains_parameters(&self) -> bool {
+        self.constrains_parameters && !self.root
     }
 
     /// Returns what `sys/capabilities` reports for a path: `["root"]`, the sorted capabilities of
@@ -135,22 +140,22 @@ impl Acl {
     /// Returns whether the ACL allows any operation at or under `prefix`.
     ///
     /// A granting wildcard rule counts only if other rules do not shadow it completely. That check
-    /// is limited to [`ACL_RULES_LOOKED_INTO_MAX`] rules; any further granting rule is assumed to
+    /// is limited to [`ACL_SHADOW_CHECKS_MAX`] rules; any further granting rule is assumed to
     /// apply.
-    pub fn reaches(&self, folder: &str) -> bool {
+    pub fn allows_any_under(&self, prefix: &str) -> bool {
         if self.root {
             return true;
         }
-        let bare = folder.trim_end_matches('/');
-        let folder = [bare, "/"].concat();
+        let trimmed = prefix.trim_end_matches('/');
+        let prefix = [trimmed, "/"].concat();
         let grants = |rule: usize| {
             let grant = self.grants.get(rule);
             grant.is_some_and(|(grant, _)| !grant.capabilities.grants_nothing())
         };
-        let from = self.exact.partition_point(|(path, _)| **path < *folder);
-        let exact = self.exact.get(from..).unwrap_or_default().iter();
-        let mut inside = exact.take_while(|(path, _)| path.starts_with(&*folder));
-        let decides = |path: &String| {
+        let start = self.exact.partition_point(|(path, _)| **path < *prefix);
+        let exact = self.exact.get(start..).unwrap_or_default().iter();
+        let mut inside = exact.take_while(|(path, _)| path.starts_with(&*prefix));
+        let is_granted = |path: &String| {
             // A list treats a trailing slash as a directory, and other operations treat it as part
             // of the path. Check both.
             let mut rules = [true, false]
@@ -159,57 +164,57 @@ impl Acl {
             rules.any(|grant| !grant.capabilities.grants_nothing())
         };
         // Rules that grant nothing cannot make the prefix accessible, so skip them.
-        let wild = self
-            .wild
-            .inside(&folder)
+        let wildcards = self
+            .wildcards
+            .candidates_under(&prefix)
             .filter(|(rule, paths)| grants(*rule) && !paths.is_empty());
-        let mut looked_into = 0;
-        let mut wild = wild.map(|(_, paths)| {
-            looked_into += 1;
-            looked_into > ACL_RULES_LOOKED_INTO_MAX || paths.iter().any(decides)
+        let mut examined = 0;
+        let mut wildcards = wildcards.map(|(_, paths)| {
+            examined += 1;
+            examined > ACL_SHADOW_CHECKS_MAX || paths.iter().any(is_granted)
         });
-        self.exact(bare).is_some_and(grants)
+        self.exact(trimmed).is_some_and(grants)
             || inside.any(|(_, rule)| grants(*rule))
-            || wild.any(|reached| reached)
+            || wildcards.any(|reached| reached)
     }
 
     /// Returns the restrictions that the deciding rule places on listing `prefix`, if any.
-    pub fn list_rules(&self, folder: &str) -> Option<ListRules<'_>> {
-        let folder = [folder.trim_end_matches('/'), "/"].concat();
-        let demands = match self.grant(&folder, true) {
-            Some(grant) if !self.root => &grant.demands,
+    pub fn list_rules(&self, prefix: &str) -> Option<ListRules<'_>> {
+        let prefix = [prefix.trim_end_matches('/'), "/"].concat();
+        let requirements = match self.grant(&prefix, true) {
+            Some(grant) if !self.root => &grant.requirements,
             _ => return None,
         };
-        let any = demands.page_rows.is_some() || demands.shown.is_some();
-        any.then_some(ListRules {
+        let is_restricted = requirements.page_rows.is_some() || requirements.list_filter.is_some();
+        is_restricted.then_some(ListRules {
             acl: self,
-            folder,
-            demands,
+            prefix,
+            requirements,
         })
     }
 
     /// Returns the grant of the deciding rule.
-    pub(super) fn grant(&self, path: &str, folder: bool) -> Option<&Grant> {
-        let (grant, _) = self.grants.get(self.find(path, folder)?)?;
+    pub(super) fn grant(&self, path: &str, is_list: bool) -> Option<&Grant> {
+        let (grant, _) = self.grants.get(self.find(path, is_list)?)?;
         Some(grant)
     }
 
     /// Returns the index of the deciding rule. If `is_list` is true, a path with a trailing slash
     /// also matches rules without it. Exact rules win over wildcards, and within each kind a match
     /// with the slash wins.
-    pub(super) fn find(&self, path: &str, folder: bool) -> Option<usize> {
-        let bare = path.strip_suffix('/').filter(|_| folder);
+    pub(super) fn find(&self, path: &str, is_list: bool) -> Option<usize> {
+        let trimmed = path.strip_suffix('/').filter(|_| is_list);
         self.exact(path)
-            .or_else(|| self.exact(bare?))
-            .or_else(|| self.wild.find(path))
-            .or_else(|| self.wild.find(bare?))
+            .or_else(|| self.exact(trimmed?))
+            .or_else(|| self.wildcards.find(path))
+            .or_else(|| self.wildcards.find(trimmed?))
     }
 
     fn exact(&self, path: &str) -> Option<usize> {
         let found = self.exact.binary_search_by(|(key, _)| (**key).cmp(path));
         found
             .ok()
-            .and_then(|at| self.exact.get(at))
+            .and_then(|index| self.exact.get(index))
             .map(|(_, rule)| *rule)
     }
 }
@@ -218,28 +223,28 @@ impl Acl {
 pub struct ListRules<'a> {
     acl: &'a Acl,
     /// The listed path, with a trailing slash.
-    folder: String,
-    demands: &'a Demands,
+    prefix: String,
+    requirements: &'a Requirements,
 }
 
 impl ListRules<'_> {
     /// Returns the maximum number of names per page.
     pub fn page_rows(&self) -> Option<NonZeroU32> {
-        self.demands.page_rows
+        self.requirements.page_rows
     }
 
     /// Returns whether the response must be filtered.
-    pub fn hides(&self) -> bool {
-        self.demands.shown.is_some()
+    pub fn filters_names(&self) -> bool {
+        self.requirements.list_filter.is_some()
     }
 
     /// Returns whether `name` may appear in the response. If the rule filters, the caller must be
     /// allowed to read the entry, or to list it if it is a directory.
-    pub fn shows(&self, name: &str) -> bool {
-        let Some(template) = &self.demands.shown else {
+    pub fn is_visible(&self, name: &str) -> bool {
+        let Some(template) = &self.requirements.list_filter else {
             return true;
         };
-        let path = template.of(&self.folder, name);
+        let path = template.render(&self.prefix, name);
         let operation = match name.ends_with('/') {
             true => Operation::List,
             false => Operation::Read,

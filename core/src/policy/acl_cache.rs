@@ -21,12 +21,12 @@ use crate::{
     state::{AliasRecord, EntityRecord, Policies, ReadError, Table, View},
     types::{
         EntityId, Meta, PolicyName, PolicySet, UnixMillis,
-        limits::{ACLS_KEPT_MAX, ACLS_KEPT_TEXT_BYTES_MAX},
+        limits::{ACL_CACHE_ENTRIES_MAX, ACL_CACHE_TEXT_BYTES_MAX},
     },
 };
 
 /// Returns the storage key of a policy.
-pub fn key_of_policy(barrier: &Barrier, name: &PolicyName) -> NameHash {
+pub fn policy_key(barrier: &Barrier, name: &PolicyName) -> NameHash {
     // Path segments cannot contain control characters, so a policy never hashes like a path with
     // the same name.
     let policies = barrier.name_hash(&NameHash::ROOT, "\0policy");
@@ -41,7 +41,7 @@ pub fn text(view: &View<'_>, name: &PolicyName) -> Result<Option<String>, ReadEr
     if *name == PolicyName::response_wrapping() {
         return Ok(Some(RESPONSE_WRAPPING_POLICY_TEXT.to_owned()));
     }
-    let row = view.get::<Policies>(&key_of_policy(view.barrier(), name))?;
+    let row = view.get::<Policies>(&policy_key(view.barrier(), name))?;
     Ok(match row {
         Some(row) => Some(row.value.text),
         None if *name == PolicyName::default_policy() => Some(DEFAULT_POLICY_TEXT.to_owned()),
@@ -57,12 +57,12 @@ pub fn exists(view: &View<'_>, name: &PolicyName) -> Result<bool, ReadError> {
     if name.is_root() || *name == PolicyName::default_policy() {
         return Ok(true);
     }
-    let row = view.mod_revision::<Policies>(&key_of_policy(view.barrier(), name))?;
+    let row = view.mod_revision::<Policies>(&policy_key(view.barrier(), name))?;
     Ok(row.is_some())
 }
 
 /// A compiled policy set, with the rows and revisions that it was compiled from.
-struct Compiled {
+struct CompiledSet {
     rows: Vec<NameHash>,
     revisions: Vec<Option<u64>>,
     /// The ACL for tokens without an entity.
@@ -76,34 +76,34 @@ struct Compiled {
 
 /// An ACL whose templates were filled for one entity.
 #[derive(Clone)]
-struct Filled {
+struct EntityAcl {
     entity: Arc<EntityRecord>,
-    from: Arc<Compiled>,
+    source: Arc<CompiledSet>,
     acl: Arc<Acl>,
 }
 
 /// The cache's entries and their total size.
 #[derive(Default)]
-struct Known {
-    sets: BTreeMap<PolicySet, Arc<Compiled>>,
+struct CacheEntries {
+    sets: BTreeMap<PolicySet, Arc<CompiledSet>>,
     /// The latest ACL of each entity. One is enough, because an entity's tokens nearly always have
     /// the same policies.
-    entities: BTreeMap<EntityId, Filled>,
+    entities: BTreeMap<EntityId, EntityAcl>,
     size: usize,
 }
 
-impl Known {
-    fn keep(&mut self, policies: &PolicySet, entry: Arc<Compiled>) {
+impl CacheEntries {
+    fn insert_set(&mut self, policies: &PolicySet, entry: Arc<CompiledSet>) {
         let replaced = self.sets.remove(policies).map_or(0, |old| old.size);
-        if self.has_room(replaced, entry.size) {
+        if self.reserve(replaced, entry.size) {
             self.sets.insert(policies.clone(), entry);
         }
     }
 
-    fn keep_filled(&mut self, entry: Filled) {
+    fn insert_entity_acl(&mut self, entry: EntityAcl) {
         let replaced = self.entities.remove(&entry.entity.id);
-        let replaced = replaced.map_or(0, |old| old.from.size);
-        if self.has_room(replaced, entry.from.size) {
+        let replaced = replaced.map_or(0, |old| old.source.size);
+        if self.reserve(replaced, entry.source.size) {
             self.entities.insert(entry.entity.id, entry);
         }
     }
@@ -111,13 +111,13 @@ impl Known {
     /// Accounts for a new entry of `size` bytes that replaces one of `replaced` bytes, and returns
     /// whether it fits. When a limit is reached, the whole cache is cleared. That is rare, and
     /// costs only recompilation.
-    fn has_room(&mut self, replaced: usize, size: usize) -> bool {
+    fn reserve(&mut self, replaced: usize, size: usize) -> bool {
         self.size = self.size.saturating_sub(replaced);
-        let is_full = self.sets.len() + self.entities.len() >= ACLS_KEPT_MAX;
-        if is_full || self.size.saturating_add(size) > ACLS_KEPT_TEXT_BYTES_MAX {
+        let is_full = self.sets.len() + self.entities.len() >= ACL_CACHE_ENTRIES_MAX;
+        if is_full || self.size.saturating_add(size) > ACL_CACHE_TEXT_BYTES_MAX {
             *self = Self::default();
         }
-        let fits = size <= ACLS_KEPT_TEXT_BYTES_MAX;
+        let fits = size <= ACL_CACHE_TEXT_BYTES_MAX;
         self.size += if fits { size } else { 0 };
         fits
     }
@@ -128,7 +128,7 @@ impl Known {
 /// seals.
 pub struct AclCache {
     root: Arc<Acl>,
-    compiled: Mutex<Known>,
+    compiled: Mutex<CacheEntries>,
 }
 
 impl Default for AclCache {
@@ -155,7 +155,7 @@ impl AclCache {
     ///
     /// # Errors
     /// Storage cannot be read, or a stored policy cannot be parsed.
-    pub fn of(
+    pub fn acl_for(
         &self,
         view: &View<'_>,
         policies: &PolicySet,
@@ -165,31 +165,39 @@ impl AclCache {
         if policies.is_root() {
             return Ok(Arc::clone(&self.root));
         }
-        let more = entity.map(|entity| &entity.policies);
-        let policies = match more.filter(|more| !more.is_empty()) {
-            Some(more) => Cow::Owned(policies.union(more)),
+        let entity_policies = entity.map(|entity| &entity.policies);
+        let policies = match entity_policies.filter(|entity_policies| !entity_policies.is_empty()) {
+            Some(entity_policies) => Cow::Owned(policies.union(entity_policies)),
             None => Cow::Borrowed(policies),
         };
         let compiled = self.compiled(view, &policies, now)?;
         Ok(match entity {
-            Some(entity) if !compiled.templates.is_empty() => self.filled(entity, compiled, now),
+            Some(entity) if !compiled.templates.is_empty() => {
+                self.entity_acl(entity, compiled, now)
+            }
             _ => Arc::clone(&compiled.acl),
         })
     }
 
     /// Returns the ACL with templates filled for `entity`. It must never be shared with another
     /// entity.
-    fn filled(&self, entity: &Arc<EntityRecord>, from: Arc<Compiled>, now: UnixMillis) -> Arc<Acl> {
-        let kept = self.known().entities.get(&entity.id).cloned();
-        let fits = |kept: &Filled| Arc::ptr_eq(&kept.from, &from) && kept.entity == *entity;
-        if let Some(kept) = kept.filter(fits) {
-            return kept.acl;
+    fn entity_acl(
+        &self,
+        entity: &Arc<EntityRecord>,
+        source: Arc<CompiledSet>,
+        now: UnixMillis,
+    ) -> Arc<Acl> {
+        let cached = self.lock_entries().entities.get(&entity.id).cloned();
+        let is_current =
+            |cached: &EntityAcl| Arc::ptr_eq(&cached.source, &source) && cached.entity == *entity;
+        if let Some(cached) = cached.filter(is_current) {
+            return cached.acl;
         }
-        let policies: Vec<_> = from.templates.iter().collect();
+        let policies: Vec<_> = source.templates.iter().collect();
         let acl = Arc::new(Acl::compile(&policies, Some(&identity(entity)), now));
-        self.known().keep_filled(Filled {
+        self.lock_entries().insert_entity_acl(EntityAcl {
             entity: Arc::clone(entity),
-            from,
+            source,
             acl: Arc::clone(&acl),
         });
         acl
@@ -200,24 +208,25 @@ impl AclCache {
         view: &View<'_>,
         policies: &PolicySet,
         now: UnixMillis,
-    ) -> Result<Arc<Compiled>, ReadError> {
-        let kept = self.known().sets.get(policies).cloned();
-        let rows = match &kept {
-            Some(kept) => kept.rows.clone(),
+    ) -> Result<Arc<CompiledSet>, ReadError> {
+        let cached = self.lock_entries().sets.get(policies).cloned();
+        let rows = match &cached {
+            Some(cached) => cached.rows.clone(),
             None => policies
                 .iter()
-                .map(|name| key_of_policy(view.barrier(), name))
+                .map(|name| policy_key(view.barrier(), name))
                 .collect(),
         };
         let revisions = rows.iter().map(|row| view.mod_revision::<Policies>(row));
         let revisions = revisions.collect::<Result<Vec<_>, _>>()?;
-        let fits = |kept: &Arc<Compiled>| kept.revisions == revisions && kept.acl.is_current(now);
-        if let Some(kept) = kept.filter(fits) {
-            return Ok(kept);
+        let is_current =
+            |cached: &Arc<CompiledSet>| cached.revisions == revisions && cached.acl.is_current(now);
+        if let Some(cached) = cached.filter(is_current) {
+            return Ok(cached);
         }
         let (parsed, size) = read(view, policies)?;
         let acl = Acl::compile(&parsed.iter().collect::<Vec<_>>(), None, now);
-        let entry = Arc::new(Compiled {
+        let entry = Arc::new(CompiledSet {
             rows,
             revisions,
             acl: Arc::new(acl),
@@ -227,35 +236,35 @@ impl AclCache {
             },
             size,
         });
-        self.known().keep(policies, Arc::clone(&entry));
+        self.lock_entries().insert_set(policies, Arc::clone(&entry));
         Ok(entry)
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn lock_entries(&self) -> MutexGuard<'_, CacheEntries> {
         self.compiled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Converts an entity to the values that fill policy templates.
 fn identity(entity: &EntityRecord) -> Identity {
-    let texts = |meta: &Meta| {
+    let to_map = |meta: &Meta| {
         let entries = meta.iter();
         let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
         entries.collect()
     };
     let alias = |alias: &AliasRecord| {
-        let named = Alias {
+        let converted = Alias {
             id: alias.id.to_string(),
             name: alias.name.clone(),
-            metadata: texts(&alias.metadata),
-            custom_metadata: texts(&alias.custom_metadata),
+            metadata: to_map(&alias.metadata),
+            custom_metadata: to_map(&alias.custom_metadata),
         };
-        (alias.mount.clone(), named)
+        (alias.mount.clone(), converted)
     };
     Identity {
         id: entity.id.to_string(),
         name: entity.name.clone(),
-        metadata: texts(&entity.metadata),
+        metadata: to_map(&entity.metadata),
         aliases: entity.aliases.iter().map(alias).collect(),
         groups: Vec::new(),
     }
@@ -281,10 +290,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_is_bounded_by_its_size() {
+    fn cache_is_bounded_by_total_size() {
         let set = |name: &str| PolicySet::parse([name]).unwrap();
         let compiled = |size| {
-            Arc::new(Compiled {
+            Arc::new(CompiledSet {
                 rows: Vec::new(),
                 revisions: Vec::new(),
                 acl: Arc::new(Acl::compile(&[], None, UnixMillis::new(0))),
@@ -292,15 +301,15 @@ mod tests {
                 size,
             })
         };
-        let third = ACLS_KEPT_TEXT_BYTES_MAX / 3;
-        let mut known = Known::default();
+        let third = ACL_CACHE_TEXT_BYTES_MAX / 3;
+        let mut cache = CacheEntries::default();
         for name in ["a", "b", "b", "c", "c", "a"] {
-            known.keep(&set(name), compiled(third));
+            cache.insert_set(&set(name), compiled(third));
         }
-        assert_eq!((known.sets.len(), known.size), (3, third * 3));
-        known.keep(&set("d"), compiled(third));
-        assert_eq!((known.sets.len(), known.size), (1, third));
-        known.keep(&set("e"), compiled(ACLS_KEPT_TEXT_BYTES_MAX + 1));
-        assert_eq!((known.sets.len(), known.size), (0, 0));
+        assert_eq!((cache.sets.len(), cache.size), (3, third * 3));
+        cache.insert_set(&set("d"), compiled(third));
+        assert_eq!((cache.sets.len(), cache.size), (1, third));
+        cache.insert_set(&set("e"), compiled(ACL_CACHE_TEXT_BYTES_MAX + 1));
+        assert_eq!((cache.sets.len(), cache.size), (0, 0));
     }
 }

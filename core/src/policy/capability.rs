@@ -40,7 +40,9 @@ impl Capability {
 
     /// Parses a lower-case capability name. Returns `None` for anything else, including `root`.
     pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|one| one.as_str() == text)
+        Self::ALL
+            .into_iter()
+            .find(|capability| capability.as_str() == text)
     }
 
     /// Returns the capability's name.
@@ -97,15 +99,16 @@ impl CapabilitySet {
 
     /// Iterates over the capabilities, sorted by name.
     pub fn iter(self) -> impl Iterator<Item = Capability> {
-        let has = move |one: &Capability| self.contains(*one);
+        let has = move |capability: &Capability| self.contains(*capability);
         Capability::ALL.into_iter().filter(has)
     }
 }
 
 impl FromIterator<Capability> for CapabilitySet {
     fn from_iter<I: IntoIterator<Item = Capability>>(all: I) -> Self {
-        all.into_iter()
-            .fold(Self::EMPTY, |set, one| set.union(Self(one.bit())))
+        all.into_iter().fold(Self::EMPTY, |set, capability| {
+            set.union(Self(capability.bit()))
+        })
     }
 }
 
@@ -144,7 +147,7 @@ impl Operation {
     ];
 
     /// Returns the capability that this operation requires.
-    pub const fn needs(self) -> Capability {
+    pub const fn required_capability(self) -> Capability {
         match self {
             Self::Create => Capability::Create,
             Self::Read => Capability::Read,
@@ -157,7 +160,7 @@ impl Operation {
     }
 
     /// Returns whether this is a listing operation, whose path may omit the trailing slash.
-    pub const fn lists(self) -> bool {
+    pub const fn is_list(self) -> bool {
         matches!(self, Self::List | Self::Scan)
     }
 

@@ -11,7 +11,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use super::parameters::{Parameters, Reading, Taken, Value};
+use super::parameters::{Normalization, Parameters, ParsedParameter, Value};
 
 /// Values by lower-case parameter name. An empty list matches any value.
 pub(super) type ValuesByName = BTreeMap<String, Vec<Value<'static>>>;
@@ -35,47 +35,47 @@ impl Constraints {
 
     /// Returns whether the parameters satisfy the constraints. Denied takes precedence over
     /// allowed.
-    pub fn admit(&self, parameters: &Parameters<'_>) -> bool {
+    pub fn allows(&self, parameters: &Parameters<'_>) -> bool {
         if parameters.unreadable {
             return false;
         }
         // Required names are case-sensitive, because backends read only the exact name.
-        let present = |name: &String| match &parameters.sent {
-            Some(sent) => sent.iter().any(|(given, _)| given == name),
-            None => parameters.taken.iter().any(|taken| taken.name == *name),
+        let present = |name: &String| match &parameters.raw {
+            Some(raw) => raw.iter().any(|(given, _)| given == name),
+            None => parameters.parsed.iter().any(|parsed| parsed.name == *name),
         };
         if !self.required.iter().all(present) {
             return false;
         }
         // A request without parameters passes, whatever values the server fills in for it.
-        let is_empty = match &parameters.sent {
-            Some(sent) => sent.is_empty(),
-            None => parameters.taken.is_empty(),
+        let is_empty = match &parameters.raw {
+            Some(raw) => raw.is_empty(),
+            None => parameters.parsed.is_empty(),
         };
-        is_empty || !self.deny(parameters) && self.allow(parameters)
+        is_empty || !self.any_denied(parameters) && self.all_allowed(parameters)
     }
 
     /// Like [`Self::allows`], but ignores required parameters.
-    pub fn admit_some(&self, parameters: &Parameters<'_>) -> bool {
-        !parameters.unreadable && !self.deny(parameters) && self.allow(parameters)
+    pub fn allows_subset(&self, parameters: &Parameters<'_>) -> bool {
+        !parameters.unreadable && !self.any_denied(parameters) && self.all_allowed(parameters)
     }
 
-    fn deny(&self, parameters: &Parameters<'_>) -> bool {
+    fn any_denied(&self, parameters: &Parameters<'_>) -> bool {
         if self.denied.contains_key(ANY_NAME) {
             return true;
         }
         let values = |name: &str| self.denied.get(lower(name).as_ref());
-        let mut sent = parameters.sent.iter().flatten();
-        let mut taken = parameters.taken.iter();
-        sent.any(|(name, value)| values(name).is_some_and(|values| listed(value, values)))
-            || taken.any(|taken| {
-                let means = |rule: &Value<'_>| means(rule, taken, Items::Any);
-                let values = values(&taken.name);
+        let mut raw = parameters.raw.iter().flatten();
+        let mut parsed = parameters.parsed.iter();
+        raw.any(|(name, value)| values(name).is_some_and(|values| listed(value, values)))
+            || parsed.any(|parsed| {
+                let means = |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Any);
+                let values = values(&parsed.name);
                 values.is_some_and(|values| values.is_empty() || values.iter().any(means))
             })
     }
 
-    fn allow(&self, parameters: &Parameters<'_>) -> bool {
+    fn all_allowed(&self, parameters: &Parameters<'_>) -> bool {
         let any_name = self.allowed.is_empty() || self.allowed.contains_key(ANY_NAME);
         if self.allowed.len() == usize::from(self.allowed.contains_key(ANY_NAME)) {
             return true;
@@ -84,28 +84,36 @@ impl Constraints {
             let values = self.allowed.get(lower(name).as_ref());
             values.map_or(any_name, |values| values.is_empty() || is_listed(values))
         };
-        let taken = &parameters.taken;
-        let meant = |taken: &Taken<'_>| {
-            let means = |rule: &Value<'_>| means(rule, taken, Items::Only);
-            allowed(&taken.name, &|values| values.iter().any(means))
+        let parsed = &parameters.parsed;
+        let is_allowed = |parsed: &ParsedParameter<'_>| {
+            let means = |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Only);
+            allowed(&parsed.name, &|values| values.iter().any(means))
         };
-        let Some(sent) = &parameters.sent else {
-            return taken.iter().filter(|taken| !taken.inside).all(meant);
+        let Some(raw) = &parameters.raw else {
+            return parsed
+                .iter()
+                .filter(|parsed| !parsed.nested)
+                .all(is_allowed);
         };
-        let as_sent = sent.iter().all(|(name, value)| {
-            let as_taken = |values: &[Value<'static>]| {
-                let mut taken = taken.iter().filter(|taken| taken.name == *name).peekable();
-                taken.peek().is_some() && taken.all(|taken| listed(&taken.value, values))
+        let raw_allowed = raw.iter().all(|(name, value)| {
+            let parsed_is_listed = |values: &[Value<'static>]| {
+                let mut parsed = parsed
+                    .iter()
+                    .filter(|parsed| parsed.name == *name)
+                    .peekable();
+                parsed.peek().is_some() && parsed.all(|parsed| listed(&parsed.value, values))
             };
-            allowed(name, &|values| listed(value, values) || as_taken(values))
+            allowed(name, &|values| {
+                listed(value, values) || parsed_is_listed(values)
+            })
         });
         // A parameter that was sent under an unrestricted alias must still satisfy the values
         // allowed for its canonical name.
-        let mut renamed = taken.iter().filter(|taken| {
-            let is_bounded = self.allowed.contains_key(lower(&taken.name).as_ref());
-            is_bounded && !sent.iter().any(|(name, _)| *name == taken.name)
+        let mut renamed = parsed.iter().filter(|parsed| {
+            let is_restricted = self.allowed.contains_key(lower(&parsed.name).as_ref());
+            is_restricted && !raw.iter().any(|(name, _)| *name == parsed.name)
         });
-        as_sent && renamed.all(meant)
+        raw_allowed && renamed.all(is_allowed)
     }
 
     /// Merges the constraints of another rule on the same path. Names and values are combined, an
@@ -156,7 +164,7 @@ fn matches(pattern: &Value<'_>, value: &Value<'_>) -> bool {
 
 /// How a list parameter is compared with a single value in a rule.
 #[derive(Clone, Copy)]
-enum Items {
+enum ListMatch {
     /// Any item may match.
     Any,
     /// The list must have exactly one item, which matches.
@@ -164,23 +172,23 @@ enum Items {
 }
 
 /// Returns whether a parsed parameter is equivalent to a value in a rule.
-fn means(rule: &Value<'_>, taken: &Taken<'_>, items: Items) -> bool {
-    let value = &taken.value;
-    if taken.reading == Reading::Verbatim {
+fn is_equivalent(rule: &Value<'_>, parsed: &ParsedParameter<'_>, items: ListMatch) -> bool {
+    let value = &parsed.value;
+    if parsed.normalization == Normalization::Verbatim {
         return matches(rule, value);
     }
-    match (&taken.reading.read(rule), value) {
+    match (&parsed.normalization.normalize(rule), value) {
         (Value::List(rule), Value::List(items)) => {
             // Compare as sets, ignoring order and duplicates.
-            let within = |some: &[Value<'_>], all: &[Value<'_>]| {
+            let is_subset = |some: &[Value<'_>], all: &[Value<'_>]| {
                 some.iter().all(|one| all.iter().any(|other| one == other))
             };
-            within(rule, items) && within(items, rule)
+            is_subset(rule, items) && is_subset(items, rule)
         }
         (rule, Value::List(all)) => match (items, all.as_slice()) {
-            (Items::Any, all) => all.iter().any(|item| matches(rule, item)),
-            (Items::Only, [item]) => matches(rule, item),
-            (Items::Only, _) => false,
+            (ListMatch::Any, all) => all.iter().any(|item| matches(rule, item)),
+            (ListMatch::Only, [item]) => matches(rule, item),
+            (ListMatch::Only, _) => false,
         },
         (Value::List(rule), value) => {
             rule.iter().all(|rule| matches(rule, value)) && !rule.is_empty()

@@ -52,7 +52,7 @@ impl fmt::Debug for Permit<'_> {
 
 /// The reason why an ACL denied a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum DenyReason {
     /// The path is not canonical.
     #[error("the path is not canonical")]
     Path,
@@ -67,7 +67,7 @@ pub enum Refusal {
     Operation,
     /// The deciding rule requires MFA or control group approval, which are not supported.
     #[error("the policy requires MFA or a control group, which are not supported")]
-    Consent,
+    Approval,
     /// The parameters violate the deciding rule's constraints.
     #[error("the parameters are not allowed")]
     Parameters,
@@ -83,7 +83,7 @@ pub enum Refusal {
 #[derive(Debug)]
 #[must_use]
 pub struct Decision<'p> {
-    outcome: Result<Permit<'p>, Refusal>,
+    outcome: Result<Permit<'p>, DenyReason>,
     sudo: bool,
 }
 
@@ -100,12 +100,12 @@ impl<'p> Decision<'p> {
     }
 
     /// Returns the reason for a denial.
-    pub fn refusal(&self) -> Option<Refusal> {
+    pub fn deny_reason(&self) -> Option<DenyReason> {
         self.outcome.as_ref().err().copied()
     }
 
     /// Returns the permit, or the reason for the denial.
-    pub fn into_permit(self) -> Result<Permit<'p>, Refusal> {
+    pub fn into_permit(self) -> Result<Permit<'p>, DenyReason> {
         self.outcome
     }
 }
@@ -121,8 +121,8 @@ pub struct WrappingBounds {
 
 impl WrappingBounds {
     /// Returns whether the `requested` wrapping TTL is allowed. `None` means an unwrapped response.
-    pub fn admit(self, asked: Option<Ttl>) -> bool {
-        match asked {
+    pub fn allows(self, requested: Option<Ttl>) -> bool {
+        match requested {
             None => self.min.is_none() && self.max.is_none(),
             // If `min` exceeds `max`, no TTL is allowed.
             Some(ttl) => {
@@ -161,8 +161,8 @@ impl Acl {
         operation: Operation,
         parameters: Option<&Parameters<'_>>,
     ) -> Decision<'p> {
-        let refuse = |refusal, sudo| Decision {
-            outcome: Err(refusal),
+        let deny = |reason, sudo| Decision {
+            outcome: Err(reason),
             sudo,
         };
         let permit = |sudo, wrapping| Decision {
@@ -175,35 +175,35 @@ impl Acl {
             sudo,
         };
         if !is_canonical(path) {
-            return refuse(Refusal::Path, false);
+            return deny(DenyReason::Path, false);
         }
         if self.root {
             return permit(true, WrappingBounds::default());
         }
         // A list path is a directory, with or without its trailing slash.
-        let folder = operation.lists();
-        let looked_up = if folder && !path.ends_with('/') {
+        let is_list = operation.is_list();
+        let lookup_path = if is_list && !path.ends_with('/') {
             Cow::Owned([path, "/"].concat())
         } else {
             Cow::Borrowed(path)
         };
-        let Some(grant) = self.grant(&looked_up, folder) else {
-            return refuse(Refusal::NoRule, false);
+        let Some(grant) = self.grant(&lookup_path, is_list) else {
+            return deny(DenyReason::NoRule, false);
         };
         let sudo = grant.capabilities.contains(Capability::Sudo);
         if grant.capabilities.contains(Capability::Deny) {
-            return refuse(Refusal::Denied, false);
+            return deny(DenyReason::Denied, false);
         }
-        if !grant.capabilities.contains(operation.needs()) {
-            return refuse(Refusal::Operation, sudo);
+        if !grant.capabilities.contains(operation.required_capability()) {
+            return deny(DenyReason::Operation, sudo);
         }
-        if grant.demands.consent {
-            return refuse(Refusal::Consent, sudo);
+        if grant.requirements.needs_approval {
+            return deny(DenyReason::Approval, sudo);
         }
         if operation.has_parameters() && !grant.constraints.is_empty() {
             let none = Parameters::default();
-            if !grant.constraints.admit(parameters.unwrap_or(&none)) {
-                return refuse(Refusal::Parameters, sudo);
+            if !grant.constraints.allows(parameters.unwrap_or(&none)) {
+                return deny(DenyReason::Parameters, sudo);
             }
         }
         permit(sudo, grant.wrapping)
@@ -214,9 +214,9 @@ impl Acl {
 /// any length and one trailing slash.
 pub(super) fn is_canonical(path: &str) -> bool {
     let segments = path.strip_suffix('/').unwrap_or(path);
-    let proper = |segment: &str| !matches!(segment, "" | "." | "..");
+    let is_valid = |segment: &str| !matches!(segment, "" | "." | "..");
     // Fast path: in UTF-8, non-ASCII control characters start with 0xc2, and most paths have none.
-    let suspicious = |byte: u8| byte < 0x20 || byte == 0x7f || byte == 0xc2;
-    segments.split('/').all(proper)
-        && (!path.bytes().any(suspicious) || !path.chars().any(char::is_control))
+    let maybe_control = |byte: u8| byte < 0x20 || byte == 0x7f || byte == 0xc2;
+    segments.split('/').all(is_valid)
+        && (!path.bytes().any(maybe_control) || !path.chars().any(char::is_control))
 }

@@ -81,7 +81,7 @@ pub enum PolicyErrorKind {
     Root,
     /// Formatting was requested for a JSON policy.
     #[error("JSON policies cannot be formatted; write the policy in HCL")]
-    FormatsHcl,
+    CannotFormatJson,
 }
 
 impl PolicyError {
@@ -112,7 +112,7 @@ impl PolicyError {
         }
     }
 
-    pub(super) fn word(mut self, word: &str) -> Self {
+    pub(super) fn with_word(mut self, word: &str) -> Self {
         self.word = Some(word.to_owned());
         self
     }
@@ -145,16 +145,16 @@ const WORD_CHARS_MAX: usize = 80;
 
 impl fmt::Display for PolicyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let short = |text: &str| text.chars().take(WORD_CHARS_MAX).collect::<String>();
+        let truncate = |text: &str| text.chars().take(WORD_CHARS_MAX).collect::<String>();
         if let Some(at) = self.at {
             write!(f, "{at}: ")?;
         }
         if let Some(path) = &self.path {
-            write!(f, "path {:?}: ", short(path))?;
+            write!(f, "path {:?}: ", truncate(path))?;
         }
         write!(f, "{}", self.kind)?;
         match &self.word {
-            Some(word) => write!(f, " ({:?})", short(word)),
+            Some(word) => write!(f, " ({:?})", truncate(word)),
             None => Ok(()),
         }
     }

@@ -26,26 +26,29 @@ pub struct DecidingRule {
 impl Acl {
     /// Returns the rule that decides on `path`. Accepts the same paths as [`Acl::capabilities`].
     pub fn deciding_rule(&self, path: &str) -> DecidingRule {
-        self.rule_on(path.trim_start_matches('/'), path.ends_with('/'))
+        self.describe_rule(path.trim_start_matches('/'), path.ends_with('/'))
     }
 
     /// Returns the rule that decides on `operation` at `path`.
-    pub(crate) fn rule_of(&self, path: &str, operation: Operation) -> DecidingRule {
-        match operation.lists() && !path.ends_with('/') {
-            true => self.rule_on(&[path, "/"].concat(), true),
-            false => self.rule_on(path, operation.lists()),
+    pub(crate) fn rule_for_operation(&self, path: &str, operation: Operation) -> DecidingRule {
+        match operation.is_list() && !path.ends_with('/') {
+            true => self.describe_rule(&[path, "/"].concat(), true),
+            false => self.describe_rule(path, operation.is_list()),
         }
     }
 
-    fn rule_on(&self, path: &str, folder: bool) -> DecidingRule {
-        let found = self.find(path, folder).filter(|_| !self.root);
-        let Some((grant, source)) = found.and_then(|at| self.grants.get(at)) else {
+    fn describe_rule(&self, path: &str, is_list: bool) -> DecidingRule {
+        let found = self.find(path, is_list).filter(|_| !self.root);
+        let Some((grant, source)) = found.and_then(|index| self.grants.get(index)) else {
             return DecidingRule {
                 policies: self.names.clone(),
                 ..DecidingRule::default()
             };
         };
-        let names = source.policies.iter().filter_map(|at| self.names.get(*at));
+        let names = source
+            .policies
+            .iter()
+            .filter_map(|index| self.names.get(*index));
         let constraints = &grant.constraints;
         DecidingRule {
             path: Some(source.path.to_string()),
@@ -59,31 +62,32 @@ impl Acl {
 
     /// Describes the parameter that violates the deciding rule. The message includes only names
     /// that the rule itself lists, because anything else in the request may be secret.
-    pub(crate) fn refused_parameter(
+    pub(crate) fn rejected_parameter(
         &self,
         path: &str,
         operation: Operation,
         parameters: &Parameters<'_>,
     ) -> Option<String> {
-        let at = self.find(path, operation.lists())?;
-        let (grant, _) = self.grants.get(at)?;
-        grant.refused_parameter(parameters)
+        let index = self.find(path, operation.is_list())?;
+        let (grant, _) = self.grants.get(index)?;
+        grant.rejected_parameter(parameters)
     }
 }
 
 impl Grant {
-    fn refused_parameter(&self, parameters: &Parameters<'_>) -> Option<String> {
+    fn rejected_parameter(&self, parameters: &Parameters<'_>) -> Option<String> {
         let constraints = &self.constraints;
         let mut required = constraints.required.iter();
         if let Some(name) = required.find(|name| !parameters.names().any(|given| given == **name)) {
             return Some(format!("{name} is required"));
         }
         let mut names = parameters.names();
-        let name = names.find(|name| !constraints.admit_some(&parameters.named(name)))?;
+        let name =
+            names.find(|name| !constraints.allows_subset(&parameters.filter_by_name(name)))?;
         let name = name.to_lowercase();
-        let is_named =
+        let is_in_rule =
             constraints.allowed.contains_key(&name) || constraints.denied.contains_key(&name);
-        Some(match is_named {
+        Some(match is_in_rule {
             true => format!("this value of {name} is not allowed"),
             false => "a parameter is not in allowed_parameters".to_owned(),
         })

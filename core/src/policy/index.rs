@@ -40,7 +40,7 @@ impl HeadIndex {
                 continue;
             }
             let mut parent = heads.len().checked_sub(1);
-            while let Some(head) = parent.and_then(|at| heads.get(at)) {
+            while let Some(head) = parent.and_then(|index| heads.get(index)) {
                 if text.starts_with(&*head.text) {
                     break;
                 }
@@ -57,41 +57,41 @@ impl HeadIndex {
 
     /// Returns the rules that may match at or under `prefix`, each with sample paths that it
     /// matches there. `prefix` must end in a slash.
-    pub fn inside<'s>(
+    pub fn candidates_under<'s>(
         &'s self,
-        folder: &'s str,
+        prefix: &'s str,
     ) -> impl Iterator<Item = (usize, Vec<String>)> + 's {
-        let from = self.heads.partition_point(|head| &*head.text < folder);
-        let below = self.heads.get(from..).unwrap_or_default().iter();
-        let below = below.take_while(move |head| head.text.starts_with(folder));
-        let mut at = from.checked_sub(1);
-        let above = std::iter::from_fn(move || {
+        let from = self.heads.partition_point(|head| &*head.text < prefix);
+        let descendants = self.heads.get(from..).unwrap_or_default().iter();
+        let descendants = descendants.take_while(move |head| head.text.starts_with(prefix));
+        let mut index = from.checked_sub(1);
+        let ancestors = std::iter::from_fn(move || {
             loop {
-                let head = self.heads.get(at?)?;
-                at = head.parent;
-                if folder.starts_with(&*head.text) {
+                let head = self.heads.get(index?)?;
+                index = head.parent;
+                if prefix.starts_with(&*head.text) {
                     return Some(head);
                 }
             }
         });
-        above.chain(below).flat_map(move |head| {
+        ancestors.chain(descendants).flat_map(move |head| {
             let rules = head.rules.iter();
-            rules.map(move |(tail, rule)| (*rule, tail.inside(&head.text, folder)))
+            rules.map(move |(tail, rule)| (*rule, tail.samples_under(&head.text, prefix)))
         })
     }
 
     /// Returns the highest-precedence wildcard rule that matches `path`.
     pub fn find(&self, path: &str) -> Option<usize> {
-        let above = self.heads.partition_point(|head| &*head.text <= path);
-        let mut at = above.checked_sub(1);
-        while let Some(head) = at.and_then(|at| self.heads.get(at)) {
+        let upper_bound = self.heads.partition_point(|head| &*head.text <= path);
+        let mut index = upper_bound.checked_sub(1);
+        while let Some(head) = index.and_then(|index| self.heads.get(index)) {
             if let Some(rest) = path.strip_prefix(&*head.text) {
                 let matching = head.rules.iter().find(|(tail, _)| tail.matches(rest));
                 if let Some((_, rule)) = matching {
                     return Some(*rule);
                 }
             }
-            at = head.parent;
+            index = head.parent;
         }
         None
     }

@@ -3,7 +3,7 @@
 
 use super::{
     DecidingRule, Operation, PolicyError,
-    acl_cache::{key_of_policy, text},
+    acl_cache::{policy_key, text},
     decode_base64, parse,
 };
 use crate::{
@@ -13,8 +13,8 @@ use crate::{
         Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, key_of, range_of, successor,
     },
     token::{
-        Action, Denied, ErrorKind, Permit, Plan, RequiredAccess, Target, TokenError, allowed,
-        lookup_target,
+        Action, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError, TokenTarget,
+        allowed, lookup_target,
     },
     types::{
         PolicyName,
@@ -31,27 +31,27 @@ pub struct DeletePolicy(pub PolicyName);
 /// List the names of all policies.
 pub struct ListPolicies;
 /// Query a token's capabilities on the given paths.
-pub struct ShowCapabilities(pub Target, pub Vec<String>);
+pub struct ShowCapabilities(pub TokenTarget, pub Vec<String>);
 
-fn path_of(name: &PolicyName) -> String {
+fn policy_path(name: &PolicyName) -> String {
     format!("sys/policies/acl/{name}")
 }
 
 impl Action for WritePolicy {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Update, path_of(&self.0))
+        RequiredAccess::new(Operation::Update, policy_path(&self.0))
     }
 }
 
 impl Action for ReadPolicy {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Read, path_of(&self.0))
+        RequiredAccess::new(Operation::Read, policy_path(&self.0))
     }
 }
 
 impl Action for DeletePolicy {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Delete, path_of(&self.0))
+        RequiredAccess::new(Operation::Delete, policy_path(&self.0))
     }
 }
 
@@ -64,9 +64,9 @@ impl Action for ListPolicies {
 impl Action for ShowCapabilities {
     fn required_access(&self) -> RequiredAccess<'_> {
         let path = match self.0 {
-            Target::Caller => "sys/capabilities-self",
-            Target::Id(_) => "sys/capabilities",
-            Target::Accessor(_) => "sys/capabilities-accessor",
+            TokenTarget::Caller => "sys/capabilities-self",
+            TokenTarget::Id(_) => "sys/capabilities",
+            TokenTarget::Accessor(_) => "sys/capabilities-accessor",
         };
         RequiredAccess::new(Operation::Update, path)
     }
@@ -74,7 +74,7 @@ impl Action for ShowCapabilities {
 
 /// An error from a policy operation. Messages never contain a policy's full text.
 #[derive(Debug, thiserror::Error)]
-pub enum ManageError {
+pub enum ManagePolicyError {
     /// The policy does not exist.
     #[error("no such policy")]
     NotFound,
@@ -99,19 +99,19 @@ pub enum ManageError {
     Token(#[from] TokenError),
 }
 
-impl From<ReadError> for ManageError {
+impl From<ReadError> for ManagePolicyError {
     fn from(error: ReadError) -> Self {
         Self::Token(error.into())
     }
 }
 
-impl From<BarrierError> for ManageError {
+impl From<BarrierError> for ManagePolicyError {
     fn from(error: BarrierError) -> Self {
         Self::Token(error.into())
     }
 }
 
-impl ManageError {
+impl ManagePolicyError {
     /// Returns the error class.
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -145,16 +145,16 @@ impl ManageError {
 pub fn write(
     permit: &Permit<'_, WritePolicy>,
     random: &mut dyn Random,
-) -> Result<Plan<Vec<String>>, ManageError> {
+) -> Result<Plan<Vec<String>>, ManagePolicyError> {
     let WritePolicy(name, text) = permit.action();
     if name.is_root() {
-        return Err(ManageError::BuiltIn("root", "written"));
+        return Err(ManagePolicyError::BuiltIn("root", "written"));
     }
     if *name == PolicyName::response_wrapping() {
-        return Err(ManageError::BuiltIn("response-wrapping", "written"));
+        return Err(ManagePolicyError::BuiltIn("response-wrapping", "written"));
     }
     if text.is_empty() {
-        return Err(ManageError::Empty);
+        return Err(ManagePolicyError::Empty);
     }
     // This is unambiguous: HCL and JSON policies contain braces or quotes, so they are never valid
     // base64.
@@ -162,7 +162,7 @@ pub fn write(
     let warnings = parse(&text)?.warnings().to_vec();
     let view = permit.context().view;
     let barrier = view.barrier();
-    let key = key_of_policy(barrier, name);
+    let key = policy_key(barrier, name);
     let record = PolicyRecord {
         name: name.clone(),
         text,
@@ -170,9 +170,9 @@ pub fn write(
     let mut txn = Txn::default();
     match view.get::<Policies>(&key)? {
         None => {
-            let rows = RowCounts::of::<Policies>(view)?;
+            let rows = RowCounts::for_table::<Policies>(view)?;
             if rows >= POLICIES_STORED_MAX {
-                return Err(ManageError::TooMany);
+                return Err(ManagePolicyError::TooMany);
             }
             txn.insert_plain::<RowCounts>(&Policies::ID, &(rows + 1))?;
             txn.insert::<Policies>(barrier, &key, &record, random)?;
@@ -195,34 +195,34 @@ pub fn write(
 ///
 /// # Errors
 /// The policy does not exist.
-pub fn read(permit: &Permit<'_, ReadPolicy>) -> Result<String, ManageError> {
+pub fn read(permit: &Permit<'_, ReadPolicy>) -> Result<String, ManagePolicyError> {
     let ReadPolicy(name) = permit.action();
     if name.is_root() {
         return Ok(String::new());
     }
-    text(permit.context().view, name)?.ok_or(ManageError::NotFound)
+    text(permit.context().view, name)?.ok_or(ManagePolicyError::NotFound)
 }
 
 /// Deletes a policy. Succeeds even if the policy does not exist.
 ///
 /// # Errors
 /// The policy is built in.
-pub fn delete(permit: &Permit<'_, DeletePolicy>) -> Result<Plan<()>, ManageError> {
+pub fn delete(permit: &Permit<'_, DeletePolicy>) -> Result<Plan<()>, ManagePolicyError> {
     let DeletePolicy(name) = permit.action();
     if name.is_root() {
-        return Err(ManageError::BuiltIn("root", "deleted"));
+        return Err(ManagePolicyError::BuiltIn("root", "deleted"));
     }
     if *name == PolicyName::default_policy() {
-        return Err(ManageError::BuiltIn("default", "deleted"));
+        return Err(ManagePolicyError::BuiltIn("default", "deleted"));
     }
     if *name == PolicyName::response_wrapping() {
-        return Err(ManageError::BuiltIn("response-wrapping", "deleted"));
+        return Err(ManagePolicyError::BuiltIn("response-wrapping", "deleted"));
     }
     let view = permit.context().view;
-    let key = key_of_policy(view.barrier(), name);
+    let key = policy_key(view.barrier(), name);
     let mut txn = Txn::default();
     if view.mod_revision::<Policies>(&key)?.is_some() {
-        let rows = RowCounts::of::<Policies>(view)?;
+        let rows = RowCounts::for_table::<Policies>(view)?;
         txn.insert_plain::<RowCounts>(&Policies::ID, &rows.saturating_sub(1))?;
         txn.delete::<Policies>(&key);
     }
@@ -231,7 +231,7 @@ pub fn delete(permit: &Permit<'_, DeletePolicy>) -> Result<Plan<()>, ManageError
 
 /// A page of policy names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Names {
+pub struct PolicyPage {
     /// The names in storage order. The first page starts with the built-in policies.
     pub names: Vec<PolicyName>,
     /// The cursor for the next page, or `None` on the last page.
@@ -247,7 +247,7 @@ pub fn list(
     permit: &Permit<'_, ListPolicies>,
     after: Option<&NameHash>,
     limit: usize,
-) -> Result<Names, ManageError> {
+) -> Result<PolicyPage, ManagePolicyError> {
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     let (mut start, end) = range_of::<Policies>(&[]);
     let mut names = Vec::new();
@@ -268,12 +268,12 @@ pub fn list(
     };
     let stored = rows.into_iter().map(|row| row.value.name);
     names.extend(stored.filter(|name| *name != PolicyName::default_policy()));
-    Ok(Names { names, next })
+    Ok(PolicyPage { names, next })
 }
 
 /// A token's capabilities on one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct CapabilityReport {
     /// The sorted capabilities: `["deny"]` for no access, or `["root"]` for full access.
     pub capabilities: Vec<&'static str>,
     /// The deciding rule, if an explanation was requested.
@@ -288,10 +288,10 @@ pub struct Shown {
 pub fn capabilities(
     permit: &Permit<'_, ShowCapabilities>,
     explain: bool,
-) -> Result<Vec<Shown>, ManageError> {
+) -> Result<Vec<CapabilityReport>, ManagePolicyError> {
     let ShowCapabilities(target, paths) = permit.action();
     if paths.is_empty() || paths.len() > CAPABILITY_PATHS_MAX {
-        return Err(ManageError::Paths);
+        return Err(ManagePolicyError::Paths);
     }
     let entry = lookup_target(permit, target)?;
     let context = permit.context();
@@ -300,16 +300,16 @@ pub fn capabilities(
         let read = policies.iter().cloned().map(ReadPolicy);
         let readable = allowed(context, permit.caller(), read)?;
         if !readable.into_iter().all(|readable| readable) {
-            return Err(TokenError::from(Denied::NoPolicyRead).into());
+            return Err(TokenError::from(MissingPrivilege::NoPolicyRead).into());
         }
     }
     let acl = entry.acl(context)?;
-    let shown = paths.iter().map(|path| {
+    let results = paths.iter().map(|path| {
         let path = path.strip_prefix('/').unwrap_or(path);
-        Shown {
+        CapabilityReport {
             capabilities: acl.capabilities(path),
             rule: explain.then(|| acl.deciding_rule(path)),
         }
     });
-    Ok(shown.collect())
+    Ok(results.collect())
 }

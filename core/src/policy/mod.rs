@@ -29,7 +29,6 @@ mod builtin;
 mod capability;
 mod constraints;
 mod decide;
-mod demands;
 mod error;
 mod explain;
 mod index;
@@ -37,6 +36,7 @@ mod manage;
 mod parameters;
 mod parse;
 mod pattern;
+mod requirements;
 mod rule;
 mod template;
 
@@ -44,17 +44,17 @@ mod template;
 mod tests;
 
 pub use acl::{Acl, ListRules};
-pub use acl_cache::{AclCache, exists, key_of_policy};
+pub use acl_cache::{AclCache, exists, policy_key};
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};
-pub use decide::{Decision, Permit, Refusal, WrappingBounds};
+pub use decide::{Decision, DenyReason, Permit, WrappingBounds};
 pub use error::{PolicyError, PolicyErrorKind};
 pub use explain::DecidingRule;
 pub use manage::{
-    DeletePolicy, ListPolicies, ManageError, Names, ReadPolicy, ShowCapabilities, Shown,
-    WritePolicy, capabilities, delete, list, read, write,
+    CapabilityReport, DeletePolicy, ListPolicies, ManagePolicyError, PolicyPage, ReadPolicy,
+    ShowCapabilities, WritePolicy, capabilities, delete, list, read, write,
 };
-pub use parameters::{Number, Parameters, Reading, RequestParameters, Value};
+pub use parameters::{Normalization, Number, Parameters, RequestParameters, Value};
 pub use parse::{decode_base64, fmt, parse, parse_base64};
 pub use rule::Policy;
 pub use template::{Alias, Group, Identity};

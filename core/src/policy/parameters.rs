@@ -15,7 +15,7 @@ pub struct Number(Repr);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Repr {
-    Whole(i128),
+    Integer(i128),
     /// A finite value that was not normalized to `Integer`.
     Float(f64),
 }
@@ -25,8 +25,8 @@ const EXACT_F64_MAX: f64 = 9_007_199_254_740_992.0;
 
 impl Number {
     /// Creates a number from an integer.
-    pub const fn whole(value: i128) -> Self {
-        Self(Repr::Whole(value))
+    pub const fn integer(value: i128) -> Self {
+        Self(Repr::Integer(value))
     }
 
     /// Creates a number from a float. Returns `None` if it is not finite.
@@ -34,7 +34,7 @@ impl Number {
         if !value.is_finite() {
             None
         } else if value.fract() == 0.0 && value.abs() <= EXACT_F64_MAX {
-            Some(Self(Repr::Whole(value as i128)))
+            Some(Self(Repr::Integer(value as i128)))
         } else {
             Some(Self(Repr::Float(value)))
         }
@@ -42,7 +42,7 @@ impl Number {
 
     fn text(self) -> String {
         match self.0 {
-            Repr::Whole(value) => value.to_string(),
+            Repr::Integer(value) => value.to_string(),
             Repr::Float(value) => value.to_string(),
         }
     }
@@ -50,7 +50,7 @@ impl Number {
     /// Parses a decimal number in HCL or JSON syntax.
     pub fn parse(text: &str) -> Option<Self> {
         match text.parse() {
-            Ok(whole) => Some(Self::whole(whole)),
+            Ok(integer) => Some(Self::integer(integer)),
             Err(_) => text.parse().ok().and_then(Self::float),
         }
     }
@@ -82,7 +82,7 @@ impl<'a> From<&'a str> for Value<'a> {
 /// How a field's value is normalized. A rule's value is normalized the same way before the two are
 /// compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reading {
+pub enum Normalization {
     /// Not normalized, because the value is stored as written.
     Verbatim,
     /// A string.
@@ -101,26 +101,26 @@ pub enum Reading {
     Path,
 }
 
-impl Reading {
+impl Normalization {
     /// Returns the canonical form of `value`, or `value` itself if it cannot be parsed.
-    pub(super) fn read<'v>(self, value: &Value<'v>) -> Value<'v> {
-        let read = match (self, value) {
+    pub(super) fn normalize<'v>(self, value: &Value<'v>) -> Value<'v> {
+        let normalized = match (self, value) {
             (_, Value::List(items)) => {
-                let items = items.iter().map(|item| self.read(item));
+                let items = items.iter().map(|item| self.normalize(item));
                 Some(Value::List(items.collect()))
             }
-            (Self::Text, Value::Bool(truth)) => Some(Value::Text(truth.to_string().into())),
+            (Self::Text, Value::Bool(flag)) => Some(Value::Text(flag.to_string().into())),
             (Self::Text, Value::Number(number)) => Some(Value::Text(number.text().into())),
             (Self::Number, Value::Text(text)) => Number::parse(text.trim()).map(Value::Number),
-            (Self::Bool, Value::Text(text)) => truth(text).map(Value::Bool),
+            (Self::Bool, Value::Text(text)) => parse_bool(text).map(Value::Bool),
             (Self::Bool, Value::Number(number)) => match number.0 {
-                Repr::Whole(0) => Some(Value::Bool(false)),
-                Repr::Whole(1) => Some(Value::Bool(true)),
+                Repr::Integer(0) => Some(Value::Bool(false)),
+                Repr::Integer(1) => Some(Value::Bool(true)),
                 _ => None,
             },
             (Self::Duration, Value::Text(text)) => {
                 let ttl = text.parse::<Ttl>().ok();
-                ttl.map(|ttl| Value::Number(Number::whole(ttl.as_seconds().into())))
+                ttl.map(|ttl| Value::Number(Number::integer(ttl.as_seconds().into())))
             }
             (Self::PolicyName, Value::Text(text)) => {
                 let name = PolicyName::parse(text).ok();
@@ -135,12 +135,12 @@ impl Reading {
             }
             _ => None,
         };
-        read.unwrap_or_else(|| value.clone())
+        normalized.unwrap_or_else(|| value.clone())
     }
 }
 
 /// Parses the boolean spellings that Vault and OpenBao accept.
-fn truth(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
         "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
@@ -150,13 +150,13 @@ fn truth(text: &str) -> Option<bool> {
 
 /// A parameter as the server interpreted it.
 #[derive(Clone)]
-pub(super) struct Taken<'a> {
+pub(super) struct ParsedParameter<'a> {
     pub name: Cow<'a, str>,
     pub value: Value<'a>,
-    pub reading: Reading,
+    pub normalization: Normalization,
     /// Whether it is nested in another parameter. If so, `allowed_parameters` checks only the outer
     /// one.
-    pub inside: bool,
+    pub nested: bool,
 }
 
 /// A request's parameters, in order. A name may occur more than once, and every occurrence is
@@ -164,8 +164,8 @@ pub(super) struct Taken<'a> {
 #[derive(Clone, Default)]
 pub struct Parameters<'a> {
     /// The parameters as the caller spelled them, if the request has a separate raw form.
-    pub(super) sent: Option<Vec<(Cow<'a, str>, Value<'a>)>>,
-    pub(super) taken: Vec<Taken<'a>>,
+    pub(super) raw: Option<Vec<(Cow<'a, str>, Value<'a>)>>,
+    pub(super) parsed: Vec<ParsedParameter<'a>>,
     /// Whether decoding failed. Every constraint then denies the request.
     pub(super) unreadable: bool,
 }
@@ -181,63 +181,68 @@ impl<'a> Parameters<'a> {
 
     /// Iterates over the raw and parsed names.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        let sent = self.sent.iter().flatten().map(|(name, _)| name.as_ref());
-        sent.chain(self.taken.iter().map(|taken| taken.name.as_ref()))
+        let raw = self.raw.iter().flatten().map(|(name, _)| name.as_ref());
+        raw.chain(self.parsed.iter().map(|parsed| parsed.name.as_ref()))
     }
 
     /// Returns only the parameters named `name`.
-    pub(super) fn named(&self, name: &str) -> Self {
-        let sent = self.sent.as_ref().map(|sent| {
-            let sent = sent.iter().filter(|(given, _)| given == name);
-            sent.cloned().collect()
+    pub(super) fn filter_by_name(&self, name: &str) -> Self {
+        let raw = self.raw.as_ref().map(|raw| {
+            let raw = raw.iter().filter(|(given, _)| given == name);
+            raw.cloned().collect()
         });
-        let taken = self.taken.iter().filter(|taken| taken.name == name);
+        let parsed = self.parsed.iter().filter(|parsed| parsed.name == name);
         Self {
-            sent,
-            taken: taken.cloned().collect(),
+            raw,
+            parsed: parsed.cloned().collect(),
             unreadable: self.unreadable,
         }
     }
 
     /// Returns whether there are no parsed parameters.
     pub fn is_empty(&self) -> bool {
-        self.taken.is_empty()
+        self.parsed.is_empty()
     }
 
     /// Adds a parameter without normalizing it.
     pub fn push(&mut self, name: impl Into<Cow<'a, str>>, value: Value<'a>) {
-        self.take(name, value, Reading::Verbatim);
+        self.push_normalized(name, value, Normalization::Verbatim);
     }
 
     /// Adds a parameter, normalizing its value.
-    pub fn take(&mut self, name: impl Into<Cow<'a, str>>, value: Value<'a>, reading: Reading) {
-        self.taken.push(Taken {
+    pub fn push_normalized(
+        &mut self,
+        name: impl Into<Cow<'a, str>>,
+        value: Value<'a>,
+        normalization: Normalization,
+    ) {
+        self.parsed.push(ParsedParameter {
             name: name.into(),
-            value: reading.read(&value),
-            reading,
-            inside: false,
+            value: normalization.normalize(&value),
+            normalization,
+            nested: false,
         });
     }
 
     /// Adds parameters that are nested in one already added, so that rules can deny them by their
     /// own names.
-    pub fn take_inside(&mut self, others: Self) {
-        let others = others.taken.into_iter();
-        self.taken.extend(others.map(|other| Taken {
-            inside: true,
+    pub fn extend_nested(&mut self, others: Self) {
+        let others = others.parsed.into_iter();
+        self.parsed.extend(others.map(|other| ParsedParameter {
+            nested: true,
             ..other
         }));
     }
 
     /// Attaches the request's raw form. `None` means that it could not be decoded, which makes the
     /// parameters unreadable.
-    pub fn spelled(self, sent: Option<Self>) -> Self {
-        let Some(sent) = sent else {
+    pub fn with_raw(self, raw: Option<Self>) -> Self {
+        let Some(raw) = raw else {
             return Self::unreadable();
         };
-        let sent = sent.taken.into_iter();
+        let raw = raw.parsed.into_iter();
         Self {
-            sent: Some(sent.map(|sent| (sent.name, sent.value)).collect()),
+            raw: Some(raw.map(|raw| (raw.name, raw.value)).collect()),
             ..self
         }
     }
@@ -255,7 +260,7 @@ impl<'a, N: Into<Cow<'a, str>>> FromIterator<(N, Value<'a>)> for Parameters<'a> 
 
 impl fmt::Debug for Parameters<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Parameters({})", self.taken.len())
+        write!(f, "Parameters({})", self.parsed.len())
     }
 }
 

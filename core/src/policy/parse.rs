@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::capability::{Capability, CapabilitySet};
 use super::constraints::ValuesByName;
-use super::demands::NamePath;
 use super::parameters::{Number, Value};
+use super::requirements::ListFilter;
 use super::rule::{Grant, Policy, Rule};
 use super::template::{PathTemplate, TemplateError};
 use super::{PolicyError, PolicyErrorKind as Kind};
@@ -33,7 +33,7 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
         name: None,
         root: false,
         rules: Vec::new(),
-        notes: Vec::new(),
+        warnings: Vec::new(),
     };
     let json = hcl::is_json(text);
     for item in hcl::read(text)?.items {
@@ -62,7 +62,7 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
 /// The text is JSON, or [`parse`] rejects it.
 pub fn fmt(text: &str) -> Result<String, PolicyError> {
     if hcl::is_json(text) {
-        return Err(Kind::FormatsHcl.into());
+        return Err(Kind::CannotFormatJson.into());
     }
     parse(text)?;
     Ok(hcl::format(&hcl::read(text)?))
@@ -93,12 +93,12 @@ pub fn parse_base64(text: &str) -> Result<Policy, PolicyError> {
 fn top_level(item: &Item, policy: &mut Policy) -> Result<(), PolicyError> {
     let at = item.key.at;
     if item.key.text != "name" {
-        return Err(PolicyError::at(at, Kind::UnknownKey).word(&item.key.text));
+        return Err(PolicyError::at(at, Kind::UnknownKey).with_word(&item.key.text));
     }
     if policy.name.is_some() {
-        return Err(PolicyError::at(at, Kind::DuplicateKey).word("name"));
+        return Err(PolicyError::at(at, Kind::DuplicateKey).with_word("name"));
     }
-    unlabelled(item)?;
+    check_no_labels(item)?;
     let name = PolicyName::parse(text(&item.node)?).map_err(|e| PolicyError::at(at, e))?;
     if name.is_root() {
         return Err(PolicyError::at(at, Kind::Root));
@@ -107,7 +107,7 @@ fn top_level(item: &Item, policy: &mut Policy) -> Result<(), PolicyError> {
     Ok(())
 }
 
-fn unlabelled(item: &Item) -> Result<(), PolicyError> {
+fn check_no_labels(item: &Item) -> Result<(), PolicyError> {
     match item.labels.first() {
         None => Ok(()),
         Some(label) => {
@@ -147,32 +147,34 @@ fn add_rule(
     let rule = template.and_then(|template| rule(template, path.at, items));
     let rule = rule.map_err(|error| error.in_path(&path.text))?;
     let denies = rule.grant.capabilities.contains(Capability::Deny);
-    let lost = match second {
+    let ineffective_deny = match second {
         // The author expects both paths to be denied, so ignoring one is unsafe.
         Some(word) if denies => Some((word.at, Kind::SecondPath)),
-        _ if denies && rule.path.is_void() => Some((path.at, TemplateError::Unknown.into())),
+        _ if denies && rule.path.has_unknown_directive() => {
+            Some((path.at, TemplateError::Unknown.into()))
+        }
         _ => None,
     };
-    if let Some((at, kind)) = lost {
+    if let Some((at, kind)) = ineffective_deny {
         return Err(PolicyError::at(at, kind).in_path(&path.text));
     }
-    let mut notes = Vec::from_iter(rule.path.warning());
+    let mut warnings = Vec::from_iter(rule.path.warning());
     if let Some(word) = second {
-        notes.push(format!(
+        warnings.push(format!(
             "{:?} is ignored: a rule takes only one path",
             word.text
         ));
     }
-    if rule.grant.demands.consent {
-        notes.push(
+    if rule.grant.requirements.needs_approval {
+        warnings.push(
             "mfa_methods and control_group are not supported, so requests to this path are denied"
                 .to_owned(),
         );
     }
-    let place = format!("{}: path {:?}", path.at, path.text);
+    let location = format!("{}: path {:?}", path.at, path.text);
     policy
-        .notes
-        .extend(notes.iter().map(|note| format!("{place}: {note}")));
+        .warnings
+        .extend(warnings.iter().map(|note| format!("{location}: {note}")));
     policy.rules.push(rule);
     Ok(())
 }
@@ -185,9 +187,9 @@ fn rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, Policy
         // Repeated `capabilities` are combined, as in Vault and OpenBao. Repeating any other key
         // would lose a value.
         if key != "capabilities" && seen.contains(&key) {
-            return Err(PolicyError::at(item.key.at, Kind::DuplicateKey).word(key));
+            return Err(PolicyError::at(item.key.at, Kind::DuplicateKey).with_word(key));
         }
-        unlabelled(item)?;
+        check_no_labels(item)?;
         match key {
             "capabilities" => {
                 grant.capabilities = grant.capabilities.union(capabilities(&item.node)?);
@@ -198,13 +200,17 @@ fn rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, Policy
             "required_parameters" => grant.constraints.required = names(&item.node)?,
             "min_wrapping_ttl" => grant.wrapping.min = ttl(&item.node)?,
             "max_wrapping_ttl" => grant.wrapping.max = ttl(&item.node)?,
-            "expiration" => expires = moment(&item.node)?,
-            "pagination_limit" => grant.demands.page_rows = page_rows(&item.node)?,
-            "list_scan_response_keys_filter_path" => grant.demands.shown = shown(&item.node)?,
-            "mfa_methods" | "control_group" => grant.demands.consent |= !is_empty(&item.node),
+            "expiration" => expires = timestamp(&item.node)?,
+            "pagination_limit" => grant.requirements.page_rows = page_rows(&item.node)?,
+            "list_scan_response_keys_filter_path" => {
+                grant.requirements.list_filter = list_filter(&item.node)?
+            }
+            "mfa_methods" | "control_group" => {
+                grant.requirements.needs_approval |= !is_empty(&item.node)
+            }
             // Documentation only.
             "comment" => {}
-            _ => return Err(PolicyError::at(item.key.at, Kind::UnknownKey).word(key)),
+            _ => return Err(PolicyError::at(item.key.at, Kind::UnknownKey).with_word(key)),
         }
         seen.push(key);
     }
@@ -229,7 +235,7 @@ fn is_empty(node: &Node) -> bool {
 }
 
 /// Parses an RFC 3339 timestamp or Unix seconds. An empty string means no expiration.
-fn moment(node: &Node) -> Result<Option<UnixMillis>, PolicyError> {
+fn timestamp(node: &Node) -> Result<Option<UnixMillis>, PolicyError> {
     let text = match &node.kind {
         NodeKind::Text(word) if word.text.is_empty() => return Ok(None),
         NodeKind::Text(word) => word.text.as_str(),
@@ -237,13 +243,13 @@ fn moment(node: &Node) -> Result<Option<UnixMillis>, PolicyError> {
         _ => "",
     };
     let seconds = text.parse::<u64>().ok();
-    let moment = match seconds.and_then(|seconds| seconds.checked_mul(1000)) {
+    let parsed = match seconds.and_then(|seconds| seconds.checked_mul(1000)) {
         Some(millis) => Some(UnixMillis::new(millis)),
         None => UnixMillis::from_rfc3339(text),
     };
     let kind = Kind::Type("a timestamp, such as \"2030-01-31T12:00:00Z\"");
-    let wrong = || PolicyError::at(node.at, kind);
-    moment.map(Some).ok_or_else(wrong)
+    let invalid = || PolicyError::at(node.at, kind);
+    parsed.map(Some).ok_or_else(invalid)
 }
 
 /// Parses `pagination_limit`. As in Vault and OpenBao, zero or less means no limit.
@@ -254,8 +260,8 @@ fn page_rows(node: &Node) -> Result<Option<NonZeroU32>, PolicyError> {
         _ => "",
     };
     match hcl::number(text) {
-        Some(Scalar::Whole(rows)) if rows <= 0 => Ok(None),
-        Some(Scalar::Whole(rows)) => {
+        Some(Scalar::Integer(rows)) if rows <= 0 => Ok(None),
+        Some(Scalar::Integer(rows)) => {
             let rows = u32::try_from(rows).unwrap_or(u32::MAX);
             Ok(NonZeroU32::new(rows))
         }
@@ -263,7 +269,7 @@ fn page_rows(node: &Node) -> Result<Option<NonZeroU32>, PolicyError> {
     }
 }
 
-fn shown(node: &Node) -> Result<Option<NamePath>, PolicyError> {
+fn list_filter(node: &Node) -> Result<Option<ListFilter>, PolicyError> {
     let text = text(node)?;
     if text.is_empty() {
         return Ok(None);
@@ -272,15 +278,15 @@ fn shown(node: &Node) -> Result<Option<NamePath>, PolicyError> {
         "a path template with {{ .key }} and optionally {{ .path }}, each of which may be \
          followed by | replace \"a\" \"b\"",
     );
-    let wrong = || PolicyError::at(node.at, kind);
-    NamePath::parse(text).map(Some).ok_or_else(wrong)
+    let invalid = || PolicyError::at(node.at, kind);
+    ListFilter::parse(text).map(Some).ok_or_else(invalid)
 }
 
 fn capabilities(node: &Node) -> Result<CapabilitySet, PolicyError> {
     let one = |element: &Node| {
         let name = text(element)?;
         Capability::parse(name)
-            .ok_or_else(|| PolicyError::at(element.at, Kind::UnknownCapability).word(name))
+            .ok_or_else(|| PolicyError::at(element.at, Kind::UnknownCapability).with_word(name))
     };
     list(node)?.map(one).collect()
 }
@@ -296,7 +302,7 @@ fn legacy(node: &Node) -> Result<CapabilitySet, PolicyError> {
         "read" => &[Read, List],
         "write" => &[Create, Read, Update, Delete, List],
         "sudo" => &[Create, Read, Update, Delete, List, Sudo],
-        _ => return Err(PolicyError::at(node.at, Kind::UnknownLegacy).word(word)),
+        _ => return Err(PolicyError::at(node.at, Kind::UnknownLegacy).with_word(word)),
     };
     Ok(all.iter().copied().collect())
 }
@@ -304,13 +310,13 @@ fn legacy(node: &Node) -> Result<CapabilitySet, PolicyError> {
 fn values_by_name(node: &Node) -> Result<ValuesByName, PolicyError> {
     let mut all = ValuesByName::new();
     for item in items(node)? {
-        unlabelled(item)?;
+        check_no_labels(item)?;
         let name = item.key.text.to_lowercase();
-        bounded(all.len(), item.key.at)?;
+        check_entry_limit(all.len(), item.key.at)?;
         let values: Result<Vec<_>, _> = list(&item.node)?.map(value).collect();
         if all.insert(name, values?).is_some() {
             let error = PolicyError::at(item.key.at, Kind::DuplicateKey);
-            return Err(error.word(&item.key.text));
+            return Err(error.with_word(&item.key.text));
         }
     }
     Ok(all)
@@ -321,7 +327,7 @@ fn value(node: &Node) -> Result<Value<'static>, PolicyError> {
         NodeKind::Null => Ok(Value::Null),
         NodeKind::Bool(value) => Ok(Value::Bool(*value)),
         NodeKind::Number(number) => match hcl::number(number) {
-            Some(Scalar::Whole(whole)) => Some(Number::whole(whole)),
+            Some(Scalar::Integer(whole)) => Some(Number::integer(whole)),
             Some(Scalar::Float(float)) => Number::float(float),
             None => None,
         }
@@ -356,7 +362,7 @@ fn ttl(node: &Node) -> Result<Option<Ttl>, PolicyError> {
         NodeKind::Text(word) => word.text.parse(),
         // Accept any HCL integer syntax, such as hexadecimal.
         NodeKind::Number(number) => match hcl::number(number) {
-            Some(Scalar::Whole(seconds)) => seconds.to_string().parse(),
+            Some(Scalar::Integer(seconds)) => seconds.to_string().parse(),
             _ => number.parse(),
         },
         _ => return Err(PolicyError::at(node.at, Kind::Type("a duration"))),
@@ -375,7 +381,7 @@ fn text(node: &Node) -> Result<&str, PolicyError> {
 fn list(node: &Node) -> Result<impl Iterator<Item = &Node>, PolicyError> {
     match &node.kind {
         NodeKind::List(elements, _) => {
-            bounded(elements.len().saturating_sub(1), node.at)?;
+            check_entry_limit(elements.len().saturating_sub(1), node.at)?;
             Ok(elements.iter().map(|element| &element.node))
         }
         _ => Err(PolicyError::at(node.at, Kind::Type("a list"))),
@@ -383,7 +389,7 @@ fn list(node: &Node) -> Result<impl Iterator<Item = &Node>, PolicyError> {
 }
 
 /// Checks that a collection of `count` entries has room for one more.
-fn bounded(count: usize, at: Position) -> Result<(), PolicyError> {
+fn check_entry_limit(count: usize, at: Position) -> Result<(), PolicyError> {
     if count < POLICY_PARAMETERS_MAX {
         Ok(())
     } else {

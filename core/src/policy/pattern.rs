@@ -61,9 +61,9 @@ impl Pattern {
         let mut start = head;
         let rest = self.text.get(head..).unwrap_or_default();
         let segments = rest.split('/').map(|segment| {
-            let wild = self.plus.binary_search(&start).is_ok();
+            let is_wildcard = self.plus.binary_search(&start).is_ok();
             start += segment.len() + 1;
-            (!wild).then(|| segment.into())
+            (!is_wildcard).then(|| segment.into())
         });
         Tail::Segments {
             segments: segments.collect(),
@@ -101,47 +101,54 @@ impl Tail {
     /// Returns sample paths at or under `prefix` that represent everything the pattern matches
     /// there, with [`ANY`] in place of wildcards. The result is empty if nothing matches. `prefix`
     /// must end in a slash.
-    pub fn inside(&self, head: &str, folder: &str) -> Vec<String> {
-        let open = |start: &str| {
+    pub fn samples_under(&self, head: &str, prefix: &str) -> Vec<String> {
+        let expand_glob = |start: &str| {
             vec![
                 [start, ANY].concat(),
                 [start, ANY, &ANY_BELOW.repeat(8)].concat(),
             ]
         };
         let Self::Segments { segments, glob } = self else {
-            let longer = if head.starts_with(folder) {
+            let longer = if head.starts_with(prefix) {
                 head
             } else {
-                folder
+                prefix
             };
-            return open(longer);
+            return expand_glob(longer);
         };
-        let written = |start: &str, left: &[Option<Box<str>>]| {
-            let left: Vec<&str> = left.iter().map(|s| s.as_deref().unwrap_or(ANY)).collect();
-            let path = [start, &left.join("/")].concat();
-            if *glob { open(&path) } else { vec![path] }
+        let expand_segments = |start: &str, remaining: &[Option<Box<str>>]| {
+            let remaining: Vec<&str> = remaining
+                .iter()
+                .map(|s| s.as_deref().unwrap_or(ANY))
+                .collect();
+            let path = [start, &remaining.join("/")].concat();
+            if *glob {
+                expand_glob(&path)
+            } else {
+                vec![path]
+            }
         };
-        let Some(rest) = folder.strip_prefix(head).filter(|rest| !rest.is_empty()) else {
-            return written(head, segments);
+        let Some(rest) = prefix.strip_prefix(head).filter(|rest| !rest.is_empty()) else {
+            return expand_segments(head, segments);
         };
-        let mut left = segments.as_slice();
+        let mut remaining = segments.as_slice();
         for part in rest.trim_end_matches('/').split('/') {
-            match left.split_first() {
+            match remaining.split_first() {
                 Some((Some(start), [])) if *glob => {
                     return match part.starts_with(&**start) {
-                        true => open(folder),
+                        true => expand_glob(prefix),
                         false => Vec::new(),
                     };
                 }
                 Some((segment, after)) if segment.as_ref().is_none_or(|s| **s == *part) => {
-                    left = after;
+                    remaining = after;
                 }
                 _ => return Vec::new(),
             }
         }
-        match left {
-            [] => vec![folder.trim_end_matches('/').to_owned()],
-            left => written(folder, left),
+        match remaining {
+            [] => vec![prefix.trim_end_matches('/').to_owned()],
+            remaining => expand_segments(prefix, remaining),
         }
     }
 
@@ -151,13 +158,13 @@ impl Tail {
             return true;
         };
         let mut parts = rest.split('/');
-        for (at, segment) in segments.iter().enumerate() {
+        for (index, segment) in segments.iter().enumerate() {
             let Some(part) = parts.next() else {
                 return false;
             };
             match segment {
                 None => {}
-                Some(start) if *glob && at + 1 == segments.len() => {
+                Some(start) if *glob && index + 1 == segments.len() => {
                     return part.starts_with(&**start);
                 }
                 Some(literal) if part == &**literal => {}

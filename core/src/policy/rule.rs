@@ -5,7 +5,7 @@ use std::fmt;
 use super::capability::{Capability, CapabilitySet};
 use super::constraints::Constraints;
 use super::decide::WrappingBounds;
-use super::demands::Demands;
+use super::requirements::Requirements;
 use super::template::PathTemplate;
 use crate::types::{PolicyName, UnixMillis};
 
@@ -25,7 +25,7 @@ pub struct Policy {
     pub(super) root: bool,
     pub(super) rules: Vec<Rule>,
     /// Warnings for the policy's author.
-    pub(super) notes: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Policy {
@@ -35,7 +35,7 @@ impl Policy {
             name: Some(PolicyName::root()),
             root: true,
             rules: Vec::new(),
-            notes: Vec::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -62,7 +62,7 @@ impl Policy {
     /// Returns warnings for the policy's author about ignored text and rules that cannot grant
     /// anything.
     pub fn warnings(&self) -> &[String] {
-        &self.notes
+        &self.warnings
     }
 
     /// Returns whether any path depends on the caller's identity.
@@ -106,7 +106,7 @@ pub(super) struct Grant {
     pub capabilities: CapabilitySet,
     pub constraints: Constraints,
     pub wrapping: WrappingBounds,
-    pub demands: Demands,
+    pub requirements: Requirements,
 }
 
 impl Grant {
@@ -116,11 +116,11 @@ impl Grant {
         if self.capabilities.contains(Capability::Deny) {
             self.constraints = Constraints::default();
             self.wrapping = WrappingBounds::default();
-            self.demands = Demands::default();
+            self.requirements = Requirements::default();
             return;
         }
         self.constraints.merge(&other.constraints);
         self.wrapping = self.wrapping.merge(other.wrapping);
-        self.demands.merge(&other.demands);
+        self.requirements.merge(&other.requirements);
     }
 }

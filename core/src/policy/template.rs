@@ -148,9 +148,9 @@ impl PathTemplate {
     }
 
     /// Returns whether the path has an unknown directive, which no identity can fill.
-    pub fn is_void(&self) -> bool {
-        let void = |piece: &Piece| matches!(piece, Piece::Directive(Directive::Unknown(_)));
-        self.pieces.iter().any(void)
+    pub fn has_unknown_directive(&self) -> bool {
+        let is_unknown = |piece: &Piece| matches!(piece, Piece::Directive(Directive::Unknown(_)));
+        self.pieces.iter().any(is_unknown)
     }
 
     /// Returns whether the path depends on the caller's identity.
@@ -202,10 +202,10 @@ fn fits_segment(value: &str) -> bool {
 
 impl Directive {
     fn parse(text: &str) -> Self {
-        Self::known(text).unwrap_or_else(|| Self::Unknown(text.to_owned()))
+        Self::parse_known(text).unwrap_or_else(|| Self::Unknown(text.to_owned()))
     }
 
-    fn known(text: &str) -> Option<Self> {
+    fn parse_known(text: &str) -> Option<Self> {
         if let Some(rest) = text.strip_prefix("identity.groups.") {
             let (by_name, rest) = match rest.strip_prefix("names.") {
                 Some(rest) => (true, rest),
@@ -237,14 +237,14 @@ impl Directive {
 
     fn value<'i>(&self, identity: &'i Identity) -> Option<&'i str> {
         match self {
-            Self::Entity(field) => field.of(&identity.id, &identity.name, &identity.metadata),
+            Self::Entity(field) => field.select(&identity.id, &identity.name, &identity.metadata),
             Self::Alias(accessor, field) => {
                 let alias = identity.aliases.get(accessor)?;
                 match field {
                     Field::CustomMetadata(key) => {
                         alias.custom_metadata.get(key).map(String::as_str)
                     }
-                    _ => field.of(&alias.id, &alias.name, &alias.metadata),
+                    _ => field.select(&alias.id, &alias.name, &alias.metadata),
                 }
             }
             Self::Group {
@@ -252,9 +252,10 @@ impl Directive {
                 by_name,
                 field,
             } => {
-                let called = |group: &&Group| key == if *by_name { &group.name } else { &group.id };
-                let group = identity.groups.iter().find(called)?;
-                field.of(&group.id, &group.name, &group.metadata)
+                let is_match =
+                    |group: &&Group| key == if *by_name { &group.name } else { &group.id };
+                let group = identity.groups.iter().find(is_match)?;
+                field.select(&group.id, &group.name, &group.metadata)
             }
             Self::Unknown(_) => None,
         }
@@ -273,7 +274,7 @@ impl Field {
         }
     }
 
-    fn of<'i>(
+    fn select<'i>(
         &self,
         id: &'i str,
         name: &'i str,

@@ -51,70 +51,70 @@ pub struct ListLeaseCounts;
 /// Delete a lease count quota.
 pub struct DeleteLeaseCount(pub Path);
 
-const RATE: &str = "sys/quotas/rate-limit";
-const COUNT: &str = "sys/quotas/lease-count";
-const CONFIG: &str = "sys/quotas/config";
+const RATE_LIMIT_PATH: &str = "sys/quotas/rate-limit";
+const LEASE_COUNT_PATH: &str = "sys/quotas/lease-count";
+const CONFIG_PATH: &str = "sys/quotas/config";
 
-fn below(folder: &str, name: &Path) -> String {
-    format!("{folder}/{}", name.as_str())
+fn join_path(prefix: &str, name: &Path) -> String {
+    format!("{prefix}/{}", name.as_str())
 }
 
 impl Action for WriteRateLimit {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Update, below(RATE, &self.name))
+        RequiredAccess::new(Operation::Update, join_path(RATE_LIMIT_PATH, &self.name))
     }
 }
 
 impl Action for ReadRateLimit {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Read, below(RATE, &self.0))
+        RequiredAccess::new(Operation::Read, join_path(RATE_LIMIT_PATH, &self.0))
     }
 }
 
 impl Action for ListRateLimits {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::List, RATE)
+        RequiredAccess::new(Operation::List, RATE_LIMIT_PATH)
     }
 }
 
 impl Action for DeleteRateLimit {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Delete, below(RATE, &self.0))
+        RequiredAccess::new(Operation::Delete, join_path(RATE_LIMIT_PATH, &self.0))
     }
 }
 
 impl Action for WriteQuotaConfig {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Update, CONFIG)
+        RequiredAccess::new(Operation::Update, CONFIG_PATH)
     }
 }
 
 impl Action for ReadQuotaConfig {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Read, CONFIG)
+        RequiredAccess::new(Operation::Read, CONFIG_PATH)
     }
 }
 
 impl Action for WriteLeaseCount {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Update, below(COUNT, &self.name))
+        RequiredAccess::new(Operation::Update, join_path(LEASE_COUNT_PATH, &self.name))
     }
 }
 
 impl Action for ReadLeaseCount {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Read, below(COUNT, &self.0))
+        RequiredAccess::new(Operation::Read, join_path(LEASE_COUNT_PATH, &self.0))
     }
 }
 
 impl Action for ListLeaseCounts {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::List, COUNT)
+        RequiredAccess::new(Operation::List, LEASE_COUNT_PATH)
     }
 }
 
 impl Action for DeleteLeaseCount {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Delete, below(COUNT, &self.0))
+        RequiredAccess::new(Operation::Delete, join_path(LEASE_COUNT_PATH, &self.0))
     }
 }

@@ -16,20 +16,21 @@ use crate::{
     barrier::{BarrierError, NameChain, TokenHash},
     random::Random,
     state::{
-        Credentials, LeaseQuotaEndedRecord, LeaseQuotaRecord, LeaseQuotas, LeaseQuotasEnded,
-        LeaseQuotasMade, Leases, ReadError, Row, Search, Tokens, Txn, View, key_of, strip,
+        Credentials, LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord,
+        LeaseQuotaRemovals, LeaseQuotas, Leases, QuotaScan, ReadError, Row, Tokens, Txn, View,
+        key_of, strip,
     },
     types::Path,
 };
 
 /// The source path of root tokens from init and generate-root. They are exempt, so that a quota
 /// cannot prevent recovering a cluster.
-const NOT_COUNTED: &str = "auth/token/root";
+const EXEMPT_TOKEN_PATH: &str = "auth/token/root";
 
 /// A lease count quota is exhausted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("lease count quota {name:?} is exhausted: the limit is {max} leases and tokens")]
-pub struct Exceeded {
+pub struct LeaseQuotaExceeded {
     /// The quota's name.
     pub name: String,
     /// The maximum number of leases and tokens.
@@ -38,10 +39,10 @@ pub struct Exceeded {
 
 /// An error from checking or updating lease count quotas.
 #[derive(Debug, thiserror::Error)]
-pub enum CountError {
+pub enum LeaseCountError {
     /// A quota is exhausted.
     #[error(transparent)]
-    Exceeded(#[from] Exceeded),
+    Exceeded(#[from] LeaseQuotaExceeded),
     /// Storage could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -53,21 +54,21 @@ pub enum CountError {
 /// The leases and tokens that a transaction creates and removes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    made: Vec<NameChain>,
+    added: Vec<NameChain>,
     /// Keyed by storage key, so a record that is removed twice in one transaction counts once.
-    gone: BTreeMap<Bytes, Gone>,
+    removed: BTreeMap<Bytes, RemovedRecord>,
 }
 
 /// A removed record's path and creation revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Gone {
-    place: Place,
+struct RemovedRecord {
+    location: CountedPath,
     created: u64,
 }
 
 /// The path under which a record is counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
+enum CountedPath {
     Chain(NameChain),
     /// A plaintext path, which is hashed only if a quota exists.
     Path(Path),
@@ -75,46 +76,48 @@ enum Place {
 
 impl Tally {
     /// Records the removal of a lease that was granted at revision `created`.
-    pub(crate) fn lease_gone(&mut self, key: &NameChain, created: u64) {
-        let place = Place::Chain(key.clone());
-        self.gone
-            .insert(key_of::<Leases>(key), Gone { place, created });
+    pub(crate) fn record_lease_removal(&mut self, key: &NameChain, created: u64) {
+        let location = CountedPath::Chain(key.clone());
+        self.removed
+            .insert(key_of::<Leases>(key), RemovedRecord { location, created });
     }
 
     /// Records that an external service revoked a credential whose lease was granted at revision
     /// `created`. The credential counts against quotas until then.
-    pub(crate) fn credential_gone(&mut self, key: &NameChain, created: u64) {
-        let place = Place::Chain(key.clone());
-        self.gone
-            .insert(key_of::<Credentials>(key), Gone { place, created });
+    pub(crate) fn record_credential_removal(&mut self, key: &NameChain, created: u64) {
+        let location = CountedPath::Chain(key.clone());
+        self.removed.insert(
+            key_of::<Credentials>(key),
+            RemovedRecord { location, created },
+        );
     }
 
     /// Records the removal of a token that `path` issued at revision `created`.
-    fn token_gone(&mut self, hash: &TokenHash, path: Path, created: u64) {
-        let place = Place::Path(path);
-        self.gone
-            .insert(key_of::<Tokens>(hash), Gone { place, created });
+    fn record_token_removal(&mut self, hash: &TokenHash, path: Path, created: u64) {
+        let location = CountedPath::Path(path);
+        self.removed
+            .insert(key_of::<Tokens>(hash), RemovedRecord { location, created });
     }
 
     /// Merges the tally of a later part of the transaction.
     pub(crate) fn append(&mut self, other: Self) {
-        self.made.extend(other.made);
-        self.gone.extend(other.gone);
+        self.added.extend(other.added);
+        self.removed.extend(other.removed);
     }
 }
 
 /// Returns the path under which a token with this source path counts, or `None` if it is exempt.
 pub(super) fn counted_path(path: &str) -> Option<Path> {
-    if path == NOT_COUNTED {
+    if path == EXEMPT_TOKEN_PATH {
         return None;
     }
     Path::parse(path).ok()
 }
 
 /// Records in `txn` the removal of a token that `path` issued at revision `created`.
-pub(crate) fn tally_token(txn: &mut Txn, hash: &TokenHash, path: &str, created: u64) {
+pub(crate) fn tally_token_removal(txn: &mut Txn, hash: &TokenHash, path: &str, created: u64) {
     if let Some(path) = counted_path(path) {
-        txn.tally.token_gone(hash, path, created);
+        txn.tally.record_token_removal(hash, path, created);
     }
 }
 
@@ -123,17 +126,21 @@ pub(crate) fn admit_lease(
     view: &View<'_>,
     txn: &mut Txn,
     key: &NameChain,
-) -> Result<(), CountError> {
+) -> Result<(), LeaseCountError> {
     let Some(row) = view.get::<LeaseQuotas>(&())? else {
         return Ok(());
     };
     admit(view, &row, key)?;
-    txn.tally.made.push(key.clone());
+    txn.tally.added.push(key.clone());
     Ok(())
 }
 
 /// Checks the quotas for a new token with this source path, and adds it to the transaction's tally.
-pub(crate) fn admit_token(view: &View<'_>, txn: &mut Txn, path: &str) -> Result<(), CountError> {
+pub(crate) fn admit_token(
+    view: &View<'_>,
+    txn: &mut Txn,
+    path: &str,
+) -> Result<(), LeaseCountError> {
     let Some(path) = counted_path(path) else {
         return Ok(());
     };
@@ -142,21 +149,25 @@ pub(crate) fn admit_token(view: &View<'_>, txn: &mut Txn, path: &str) -> Result<
     };
     let chain = view.barrier().name_chain(path.segments());
     admit(view, &row, &chain)?;
-    txn.tally.made.push(chain);
+    txn.tally.added.push(chain);
     Ok(())
 }
 
-fn admit(view: &View<'_>, row: &Row<LeaseQuotas>, place: &NameChain) -> Result<(), CountError> {
+fn admit(
+    view: &View<'_>,
+    row: &Row<LeaseQuotas>,
+    location: &NameChain,
+) -> Result<(), LeaseCountError> {
     for quota in row
         .value
         .quotas
         .iter()
-        .filter(|q| place.starts_with(&q.chain))
+        .filter(|q| location.starts_with(&q.chain))
     {
-        let made = view.get::<LeaseQuotasMade>(&quota.id)?;
-        let ended = view.glance::<LeaseQuotasEnded>(&quota.id)?;
-        if live(made.as_ref(), ended.as_ref()) >= quota.max {
-            return Err(Exceeded {
+        let added = view.get::<LeaseQuotaCreations>(&quota.id)?;
+        let removals = view.peek_row::<LeaseQuotaRemovals>(&quota.id)?;
+        if live_count(added.as_ref(), removals.as_ref()) >= quota.max {
+            return Err(LeaseQuotaExceeded {
                 name: quota.name.as_str().to_owned(),
                 max: quota.max,
             }
@@ -167,13 +178,13 @@ fn admit(view: &View<'_>, row: &Row<LeaseQuotas>, place: &NameChain) -> Result<(
 }
 
 /// Returns a quota's current count. It is a lower bound until the initial scan finishes.
-pub(super) fn live(
-    made: Option<&Row<LeaseQuotasMade>>,
-    ended: Option<&Row<LeaseQuotasEnded>>,
+pub(super) fn live_count(
+    added: Option<&Row<LeaseQuotaCreations>>,
+    removals: Option<&Row<LeaseQuotaRemovals>>,
 ) -> u64 {
-    let made = made.map_or(0, |row| row.value);
-    let (found, ended) = ended.map_or((0, 0), |row| (row.value.found, row.value.ended));
-    made.saturating_add(found).saturating_sub(ended)
+    let added = added.map_or(0, |row| row.value);
+    let (found, removals) = removals.map_or((0, 0), |row| (row.value.found, row.value.removed));
+    added.saturating_add(found).saturating_sub(removals)
 }
 
 /// Converts the transaction's tally into counter updates. Call it exactly once, after all other
@@ -181,88 +192,92 @@ pub(super) fn live(
 ///
 /// # Errors
 /// Storage cannot be read, or a counter cannot be encrypted.
-pub fn settle(view: &View<'_>, txn: &mut Txn, random: &mut dyn Random) -> Result<(), CountError> {
+pub fn apply_tally(
+    view: &View<'_>,
+    txn: &mut Txn,
+    random: &mut dyn Random,
+) -> Result<(), LeaseCountError> {
     let tally = std::mem::take(&mut txn.tally);
-    if tally.made.is_empty() && tally.gone.is_empty() {
+    if tally.added.is_empty() && tally.removed.is_empty() {
         return Ok(());
     }
     let Some(row) = view.get::<LeaseQuotas>(&())? else {
         return Ok(());
     };
     let barrier = view.barrier();
-    let gone: Vec<(Bytes, NameChain, u64)> = tally
-        .gone
+    let removed: Vec<(Bytes, NameChain, u64)> = tally
+        .removed
         .into_iter()
-        .map(|(key, gone)| {
-            let chain = match gone.place {
-                Place::Chain(chain) => chain,
-                Place::Path(path) => barrier.name_chain(path.segments()),
+        .map(|(key, removed)| {
+            let chain = match removed.location {
+                CountedPath::Chain(chain) => chain,
+                CountedPath::Path(path) => barrier.name_chain(path.segments()),
             };
-            (key, chain, gone.created)
+            (key, chain, removed.created)
         })
         .collect();
     for quota in &row.value.quotas {
-        let made = tally.made.iter().filter(|at| at.starts_with(&quota.chain));
-        let made = made.count() as u64;
-        if made > 0
-            && let Some(mut counter) = view.get::<LeaseQuotasMade>(&quota.id)?
+        let added = tally.added.iter().filter(|at| at.starts_with(&quota.chain));
+        let added = added.count() as u64;
+        if added > 0
+            && let Some(mut counter) = view.get::<LeaseQuotaCreations>(&quota.id)?
         {
-            counter.value = counter.value.saturating_add(made);
-            txn.update::<LeaseQuotasMade>(barrier, &counter, random)?;
+            counter.value = counter.value.saturating_add(added);
+            txn.update::<LeaseQuotaCreations>(barrier, &counter, random)?;
         }
-        end(view, txn, quota, &gone, random)?;
+        count_removals(view, txn, quota, &removed, random)?;
     }
     Ok(())
 }
 
 /// Adds the removed records that `quota` covers to its removal counter.
-fn end(
+fn count_removals(
     view: &View<'_>,
     txn: &mut Txn,
     quota: &LeaseQuotaRecord,
-    gone: &[(Bytes, NameChain, u64)],
+    removed: &[(Bytes, NameChain, u64)],
     random: &mut dyn Random,
-) -> Result<(), CountError> {
-    let mut covered = gone
+) -> Result<(), LeaseCountError> {
+    let mut covered = removed
         .iter()
         .filter(|(_, chain, _)| chain.starts_with(&quota.chain))
         .peekable();
     if covered.peek().is_none() {
         return Ok(());
     }
-    let Some(mut counter) = view.get::<LeaseQuotasEnded>(&quota.id)? else {
+    let Some(mut counter) = view.get::<LeaseQuotaRemovals>(&quota.id)? else {
         return Ok(());
     };
-    let mut ended = 0;
+    let mut removals = 0;
     for (key, _, created) in covered {
         // If another transaction removes the record first, that one counts it and this one
         // conflicts.
-        view.note_key(key.clone());
+        view.depend_on_key(key.clone());
         // A record older than the quota was counted only if the initial scan has passed it.
         // Otherwise the scan will no longer find it, so there is nothing to subtract.
-        if *created > counter.create_revision || has_seen(&counter.value, key) {
-            ended += 1;
+        if *created > counter.create_revision || was_scanned(&counter.value, key) {
+            removals += 1;
         }
     }
-    if ended > 0 {
-        counter.value.ended = counter.value.ended.saturating_add(ended);
-        txn.update::<LeaseQuotasEnded>(view.barrier(), &counter, random)?;
+    if removals > 0 {
+        counter.value.removed = counter.value.removed.saturating_add(removals);
+        txn.update::<LeaseQuotaRemovals>(view.barrier(), &counter, random)?;
     }
     Ok(())
 }
 
 /// Returns whether the quota's initial scan has passed `key`. It scans leases, then credentials,
 /// then tokens.
-fn has_seen(counter: &LeaseQuotaEndedRecord, key: &Bytes) -> bool {
-    let place = match key {
+fn was_scanned(counter: &LeaseQuotaRemovalRecord, key: &Bytes) -> bool {
+    let position = match key {
         key if strip::<Tokens>(key).is_some() => (2, key),
         key if strip::<Credentials>(key).is_some() => (1, key),
         key => (0, key),
     };
-    match &counter.search {
-        Search::Leases(at) => place < (0, at),
-        Search::Credentials(at) => place < (1, at),
-        Search::Tokens(at) => place < (2, at),
-        Search::Done => true,
+    match &counter.scan {
+        QuotaScan::Leases(at) => position < (0, at),
+        QuotaScan::Credentials(at) => position < (1, at),
+        QuotaScan::Tokens(at) => position < (2, at),
+        QuotaScan::Done => true,
     }
 }

@@ -2,14 +2,14 @@
 
 use super::{
     DeleteLeaseCount, ListLeaseCounts, QuotaError, QuotaPath, ReadLeaseCount, WriteLeaseCount,
-    count::live,
+    count::live_count,
     rate_limit::{check_name, page},
 };
 use crate::{
     random::Random,
     state::{
-        LeaseQuotaEndedRecord, LeaseQuotaRecord, LeaseQuotas, LeaseQuotasEnded, LeaseQuotasMade,
-        LeaseQuotasRecord, Leases, Row, Search, Txn, View, range_of,
+        LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord, LeaseQuotaRemovals,
+        LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, Row, Txn, View, range_of,
     },
     token::{Permit, Plan},
     types::{Path, limits::LEASE_QUOTAS_MAX},
@@ -91,18 +91,18 @@ pub fn write_lease_count(
             format!("the limit of {LEASE_QUOTAS_MAX} lease count quotas has been reached");
         return Err(QuotaError::argument("name", problem));
     }
-    let known = record
+    let existing = record
         .quotas
         .iter_mut()
         .find(|quota| quota.name == action.name);
-    let counting = match known {
+    let counting = match existing {
         Some(quota) if quota.path.is_same(&path) => {
             (quota.max, quota.path) = (action.max, path);
             quota.counting
         }
-        known => {
-            if let Some(quota) = known {
-                forget(&mut txn, quota.id);
+        existing => {
+            if let Some(quota) = existing {
+                delete_counters(&mut txn, quota.id);
             }
             record.quotas.retain(|quota| quota.name != action.name);
             let quota = LeaseQuotaRecord {
@@ -115,13 +115,13 @@ pub fn write_lease_count(
             };
             record.next_id += 1;
             let (start, _) = range_of::<Leases>(quota.chain.as_bytes());
-            let ended = LeaseQuotaEndedRecord {
+            let removals = LeaseQuotaRemovalRecord {
                 found: 0,
-                ended: 0,
-                search: Search::Leases(start),
+                removed: 0,
+                scan: QuotaScan::Leases(start),
             };
-            txn.insert::<LeaseQuotasMade>(barrier, &quota.id, &0, random)?;
-            txn.insert::<LeaseQuotasEnded>(barrier, &quota.id, &ended, random)?;
+            txn.insert::<LeaseQuotaCreations>(barrier, &quota.id, &0, random)?;
+            txn.insert::<LeaseQuotaRemovals>(barrier, &quota.id, &removals, random)?;
             record.quotas.push(quota);
             true
         }
@@ -136,15 +136,15 @@ pub fn write_lease_count(
     })
 }
 
-fn forget(txn: &mut Txn, id: u64) {
-    txn.delete::<LeaseQuotasMade>(&id);
-    txn.delete::<LeaseQuotasEnded>(&id);
+fn delete_counters(txn: &mut Txn, id: u64) {
+    txn.delete::<LeaseQuotaCreations>(&id);
+    txn.delete::<LeaseQuotaRemovals>(&id);
 }
 
-fn shown(view: &View<'_>, quota: LeaseQuotaRecord) -> Result<LeaseCount, QuotaError> {
-    let made = view.get::<LeaseQuotasMade>(&quota.id)?;
-    let ended = view.get::<LeaseQuotasEnded>(&quota.id)?;
-    let count = live(made.as_ref(), ended.as_ref());
+fn with_count(view: &View<'_>, quota: LeaseQuotaRecord) -> Result<LeaseCount, QuotaError> {
+    let added = view.get::<LeaseQuotaCreations>(&quota.id)?;
+    let removals = view.get::<LeaseQuotaRemovals>(&quota.id)?;
+    let count = live_count(added.as_ref(), removals.as_ref());
     Ok(LeaseCount { quota, count })
 }
 
@@ -156,7 +156,7 @@ pub fn read_lease_count(permit: &Permit<'_, ReadLeaseCount>) -> Result<LeaseCoun
     let view = permit.context().view;
     let found = load(view)?.value.quotas.into_iter();
     let mut found = found.filter(|quota| quota.name == permit.action().0);
-    shown(view, found.next().ok_or(QuotaError::NotFound)?)
+    with_count(view, found.next().ok_or(QuotaError::NotFound)?)
 }
 
 /// Returns up to `limit` quotas whose names follow `after`.
@@ -170,7 +170,7 @@ pub fn list_lease_counts(
 ) -> Result<LeaseCountPage, QuotaError> {
     let view = permit.context().view;
     let (quotas, next) = page(load(view)?.value.quotas, |quota| &quota.name, after, limit);
-    let quotas = quotas.into_iter().map(|quota| shown(view, quota));
+    let quotas = quotas.into_iter().map(|quota| with_count(view, quota));
     Ok(LeaseCountPage {
         quotas: quotas.collect::<Result<_, _>>()?,
         next,
@@ -189,8 +189,8 @@ pub fn delete_lease_count(
     let (mut row, mut txn) = (load(view)?, Txn::default());
     let name = &permit.action().0;
     let quotas = &mut row.value.quotas;
-    if let Some(at) = quotas.iter().position(|quota| quota.name == *name) {
-        forget(&mut txn, quotas.remove(at).id);
+    if let Some(index) = quotas.iter().position(|quota| quota.name == *name) {
+        delete_counters(&mut txn, quotas.remove(index).id);
         store(view, &mut txn, &row, random)?;
     }
     Ok(Plan { txn, response: () })

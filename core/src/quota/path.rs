@@ -7,7 +7,7 @@ use crate::types::Path;
 /// A quota's path, both as written and normalized.
 #[derive(Clone, PartialEq, Eq)]
 pub struct QuotaPath {
-    written: String,
+    original: String,
     path: Option<Path>,
 }
 
@@ -18,31 +18,31 @@ impl QuotaPath {
     /// # Errors
     /// Returns a message that describes why the path is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let bare = text.strip_suffix('*').unwrap_or(text);
-        if bare.contains(['*', '+']) {
+        let normalized = text.strip_suffix('*').unwrap_or(text);
+        if normalized.contains(['*', '+']) {
             return Err("the only supported wildcard is a trailing /*".to_owned());
         }
         // `ab*` would match part of a segment.
-        if bare.len() < text.len() && !bare.is_empty() && !bare.ends_with('/') {
+        if normalized.len() < text.len() && !normalized.is_empty() && !normalized.ends_with('/') {
             return Err(
                 "a quota applies to whole path segments; write a/* to cover everything under a"
                     .to_owned(),
             );
         }
-        let bare = bare.strip_suffix('/').unwrap_or(bare);
-        let path = match bare {
+        let normalized = normalized.strip_suffix('/').unwrap_or(normalized);
+        let path = match normalized {
             "" => None,
-            bare => Some(Path::parse(bare).map_err(|error| error.to_string())?),
+            normalized => Some(Path::parse(normalized).map_err(|error| error.to_string())?),
         };
         Ok(Self {
-            written: text.to_owned(),
+            original: text.to_owned(),
             path,
         })
     }
 
     /// Returns the path as written.
     pub fn as_str(&self) -> &str {
-        &self.written
+        &self.original
     }
 
     /// Iterates over the segments. A global quota has none.
@@ -51,17 +51,17 @@ impl QuotaPath {
     }
 
     /// Returns the path without a trailing slash or wildcard. It is empty for a global quota.
-    pub fn bare(&self) -> &str {
+    pub fn normalized(&self) -> &str {
         self.path.as_ref().map_or("", Path::as_str)
     }
 
     /// Returns whether the quota applies to `path`.
     pub fn covers(&self, path: &str) -> bool {
-        let bare = self.bare();
-        let Some(rest) = path.strip_prefix(bare) else {
+        let normalized = self.normalized();
+        let Some(rest) = path.strip_prefix(normalized) else {
             return false;
         };
-        bare.is_empty() || rest.is_empty() || rest.starts_with('/')
+        normalized.is_empty() || rest.is_empty() || rest.starts_with('/')
     }
 
     /// Returns whether both normalize to the same path.

@@ -10,7 +10,7 @@ use crate::state::RateLimitsRecord;
 #[derive(Debug, Default)]
 pub struct RateRules {
     /// Keyed by normalized path.
-    rules: BTreeMap<String, Rule>,
+    rules: BTreeMap<String, RateRule>,
     exempt: Vec<QuotaPath>,
     /// Whether responses include rate limit headers.
     pub headers: bool,
@@ -18,7 +18,7 @@ pub struct RateRules {
 
 /// The parameters of one rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub struct RateRule {
     /// An ID that changes whenever the limit is rewritten.
     pub id: u64,
     /// The maximum number of requests per interval.
@@ -34,13 +34,13 @@ impl RateRules {
     /// Builds the index from the stored record.
     pub fn new(record: &RateLimitsRecord) -> Self {
         let rules = record.limits.iter().map(|limit| {
-            let rule = Rule {
+            let rule = RateRule {
                 id: limit.id,
                 rate: limit.rate,
                 interval_ms: limit.interval.as_millis(),
                 block_ms: limit.block.map(|block| block.as_millis()),
             };
-            (limit.path.bare().to_owned(), rule)
+            (limit.path.normalized().to_owned(), rule)
         });
         Self {
             rules: rules.collect(),
@@ -51,7 +51,7 @@ impl RateRules {
 
     /// Returns the limit with the longest path that covers `path`. Only that limit applies. Returns
     /// `None` if there is none or the path is exempt.
-    pub fn rule(&self, path: &str) -> Option<&Rule> {
+    pub fn rule(&self, path: &str) -> Option<&RateRule> {
         if self.rules.is_empty() || self.exempt.iter().any(|exempt| exempt.covers(path)) {
             return None;
         }
@@ -61,7 +61,7 @@ impl RateRules {
                 return Some(rule);
             }
             covering = match covering.rsplit_once('/') {
-                Some((above, _)) => above,
+                Some((parent, _)) => parent,
                 None if covering.is_empty() => return None,
                 None => "",
             };
@@ -71,7 +71,7 @@ impl RateRules {
 
 /// One client's usage of a rate limit. The default value is unused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Window {
+pub struct RateWindow {
     /// The number of requests in the current interval.
     used: u32,
     /// The end of the current interval. The first request starts one.
@@ -82,18 +82,18 @@ pub struct Window {
 
 /// The result of checking a request against a rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum RateDecision {
     /// The request is allowed. Holds the number of requests left in the interval.
-    Served(u32),
+    Allowed(u32),
     /// The request is rejected. Holds the milliseconds until a retry may succeed, at least 1.
-    Refused(u64),
+    Rejected(u64),
 }
 
-impl Window {
+impl RateWindow {
     /// Checks one request against `rule` and counts it if it is allowed.
-    pub fn take(&mut self, rule: &Rule, now_ms: u64) -> Verdict {
+    pub fn try_acquire(&mut self, rule: &RateRule, now_ms: u64) -> RateDecision {
         if now_ms < self.blocked_until_ms {
-            return Verdict::Refused(self.blocked_until_ms - now_ms);
+            return RateDecision::Rejected(self.blocked_until_ms - now_ms);
         }
         if now_ms >= self.ends_ms {
             self.used = 0;
@@ -101,12 +101,12 @@ impl Window {
         }
         if self.used < rule.rate {
             self.used += 1;
-            return Verdict::Served(rule.rate - self.used);
+            return RateDecision::Allowed(rule.rate - self.used);
         }
         if let Some(block_ms) = rule.block_ms {
             self.blocked_until_ms = now_ms.saturating_add(block_ms);
         }
-        Verdict::Refused(
+        RateDecision::Rejected(
             self.ends_ms
                 .max(self.blocked_until_ms)
                 .saturating_sub(now_ms)
@@ -115,7 +115,7 @@ impl Window {
     }
 
     /// Returns whether the window is equivalent to a new one, and can therefore be discarded.
-    pub fn is_over(&self, now_ms: u64) -> bool {
+    pub fn is_expired(&self, now_ms: u64) -> bool {
         now_ms >= self.ends_ms && now_ms >= self.blocked_until_ms
     }
 }

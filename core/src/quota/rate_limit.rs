@@ -52,13 +52,13 @@ fn store(
 }
 
 /// Validates an interval or block duration.
-fn time(field: &'static str, asked: TtlRequest) -> Result<Option<Ttl>, QuotaError> {
-    match asked.asked() {
+fn check_duration(field: &'static str, requested: TtlRequest) -> Result<Option<Ttl>, QuotaError> {
+    match requested.requested() {
         Some(ttl) if ttl.as_seconds() > RATE_INTERVAL_SECONDS_MAX => Err(QuotaError::argument(
             field,
             format!("must be at most {RATE_INTERVAL_SECONDS_MAX} seconds"),
         )),
-        asked => Ok(asked),
+        requested => Ok(requested),
     }
 }
 
@@ -84,7 +84,7 @@ pub fn write_rate_limit(
     let rate = rate.ok_or_else(|| {
         QuotaError::argument("rate", format!("must be between 1 and {}", u32::MAX))
     })?;
-    let interval = match time("interval", action.interval)? {
+    let interval = match check_duration("interval", action.interval)? {
         Some(interval) => interval,
         None => Ttl::from_seconds(INTERVAL_SECONDS_DEFAULT)
             .map_err(|error| QuotaError::argument("interval", error))?,
@@ -113,7 +113,7 @@ pub fn write_rate_limit(
         path,
         rate,
         interval,
-        block: time("block_interval", action.block)?,
+        block: check_duration("block_interval", action.block)?,
         id: record.next_id,
     };
     record.next_id += 1;
@@ -157,10 +157,13 @@ pub(super) fn page<T>(
     after: Option<&Path>,
     limit: usize,
 ) -> (Vec<T>, Option<Path>) {
-    let is_left = |row: &T| after.is_none_or(|after| name(row).as_str() > after.as_str());
-    let mut left = all.into_iter().filter(is_left);
-    let rows: Vec<T> = left.by_ref().take(limit.clamp(1, PAGE_ROWS_MAX)).collect();
-    let more = left.next().is_some();
+    let is_after_cursor = |row: &T| after.is_none_or(|after| name(row).as_str() > after.as_str());
+    let mut remaining = all.into_iter().filter(is_after_cursor);
+    let rows: Vec<T> = remaining
+        .by_ref()
+        .take(limit.clamp(1, PAGE_ROWS_MAX))
+        .collect();
+    let more = remaining.next().is_some();
     let next = rows.last().filter(|_| more).map(|row| name(row).clone());
     (rows, next)
 }

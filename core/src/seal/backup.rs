@@ -3,7 +3,7 @@
 use super::SealError;
 use crate::{
     state::{SharesBackup, SharesBackups, Txn},
-    token::{Administer, Permit, Shares},
+    token::{Administer, Permit, ShareKind},
 };
 
 /// Returns the backed-up shares of the given kind.
@@ -12,9 +12,9 @@ use crate::{
 /// There is no backup, or storage cannot be read.
 pub fn shares_backup(
     permit: &Permit<'_, Administer>,
-    of: Shares,
+    kind: ShareKind,
 ) -> Result<SharesBackup, SealError> {
-    let row = permit.context().view.get::<SharesBackups>(&of)?;
+    let row = permit.context().view.get::<SharesBackups>(&kind)?;
     Ok(row.ok_or(SealError::NoBackup)?.value)
 }
 
@@ -22,11 +22,14 @@ pub fn shares_backup(
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn delete_shares_backup(permit: &Permit<'_, Administer>, of: Shares) -> Result<Txn, SealError> {
+pub fn delete_shares_backup(
+    permit: &Permit<'_, Administer>,
+    kind: ShareKind,
+) -> Result<Txn, SealError> {
     let mut txn = Txn::default();
-    let found = permit.context().view.mod_revision::<SharesBackups>(&of)?;
+    let found = permit.context().view.mod_revision::<SharesBackups>(&kind)?;
     if found.is_some() {
-        txn.delete::<SharesBackups>(&of);
+        txn.delete::<SharesBackups>(&kind);
     }
     Ok(txn)
 }

@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// The root key and keyring of a stored state.
-pub struct Followed {
+pub struct CurrentKeys {
     /// The root key.
     pub root: RootKey,
     /// The keyring that the root key encrypts.
@@ -19,11 +19,11 @@ pub struct Followed {
 ///
 /// # Errors
 /// The node has missed too many rotations, or the state belongs to another cluster.
-pub fn follow(store: &dyn Store, barrier: &Barrier) -> Result<Followed, SealError> {
+pub fn follow(store: &dyn Store, barrier: &Barrier) -> Result<CurrentKeys, SealError> {
     let root = root_key(store, barrier)?;
     let sealed = read_plain::<Keyrings>(store, &())?.ok_or(SealError::Missing(Keyrings::NAME))?;
     let keyring = Keyring::open(&root, &sealed)?;
-    Ok(Followed { root, keyring })
+    Ok(CurrentKeys { root, keyring })
 }
 
 fn root_key(store: &dyn Store, barrier: &Barrier) -> Result<RootKey, SealError> {

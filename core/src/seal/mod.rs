@@ -15,12 +15,12 @@ mod stored;
 
 pub use backup::{delete_shares_backup, shares_backup};
 pub use error::SealError;
-pub use follow::{Followed, follow};
-pub use quorum::{Quorum, guarding_key};
-pub use rekey::{Candidate, has_shares, rekey};
+pub use follow::{CurrentKeys, follow};
+pub use quorum::{ShareQuorum, shared_key};
+pub use rekey::{CandidateKey, has_shares, rekey};
 pub use rotate::{KeyStatus, key_status, rotate};
 pub use rotation::{WriteRotationConfig, rotate_when_due, rotation_config, write_rotation_config};
-pub use stored::{StoredError, open_stored, seal_stored};
+pub use stored::{StaticSealError, open_stored, seal_stored};
 
 #[cfg(test)]
 mod tests;

@@ -13,21 +13,21 @@ use crate::{
 /// Proof that a quorum of the shares at one revision was presented. Only [`ShareQuorum::verify`]
 /// creates one.
 #[derive(Clone, Copy, Debug)]
-pub struct Quorum {
+pub struct ShareQuorum {
     shares_revision: u64,
 }
 
-impl Quorum {
+impl ShareQuorum {
     /// Checks that `shares` reconstruct the key from [`shared_key`].
     ///
     /// # Errors
     /// The shares are wrong, or storage cannot be read.
-    pub fn prove(view: &View<'_>, shares: &[Share]) -> Result<Self, SealError> {
+    pub fn verify(view: &View<'_>, shares: &[Share]) -> Result<Self, SealError> {
         let shares_revision = shares_revision(view)?;
-        let expected = guarding_key(view)?;
+        let expected = shared_key(view)?;
         let combined = shamir::combine(shares).map_err(|_| SealError::WrongShares)?;
-        let given = RootKey::from_slice(combined.expose()).ok_or(SealError::WrongShares)?;
-        if given == expected {
+        let reconstructed = RootKey::from_slice(combined.expose()).ok_or(SealError::WrongShares)?;
+        if reconstructed == expected {
             Ok(Self { shares_revision })
         } else {
             Err(SealError::WrongShares)
@@ -54,7 +54,7 @@ fn shares_revision(view: &View<'_>) -> Result<u64, SealError> {
 ///
 /// # Errors
 /// Fails if storage cannot be read.
-pub fn guarding_key(view: &View<'_>) -> Result<RootKey, SealError> {
+pub fn shared_key(view: &View<'_>) -> Result<RootKey, SealError> {
     if let Some(recovery) = view.get::<RecoveryKeys>(&())? {
         return Ok(recovery.value);
     }

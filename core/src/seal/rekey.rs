@@ -3,8 +3,8 @@
 //! once it commits.
 
 use super::{
-    Quorum, SealError,
-    rotate::{copies, open_keyring},
+    SealError, ShareQuorum,
+    rotate::{open_keyring, root_key_copy_terms},
 };
 use crate::{
     barrier::{
@@ -17,35 +17,35 @@ use crate::{
         ShareDigests, SharesBackup, SharesBackups, StoredRootKey, StoredRootKeys, Table, Txn, View,
         key_of,
     },
-    token::Shares,
+    token::ShareKind,
     types::UnixMillis,
 };
 
 /// A newly generated key that is not yet in effect.
-pub struct Candidate {
-    of: Shares,
+pub struct CandidateKey {
+    kind: ShareKind,
     key: RootKey,
-    guard: Guard,
+    protection: Protection,
     /// Digests for recognizing the key's shares.
     digests: Option<ShareDigests>,
-    kept: Option<SharesBackup>,
+    backup: Option<SharesBackup>,
 }
 
 /// How the key is protected.
-enum Guard {
+enum Protection {
     /// The share count and threshold.
     Shares(u8, u8),
     /// The key as encrypted by the seal provider.
     Provider(StoredRootKey),
 }
 
-impl Candidate {
+impl CandidateKey {
     /// Generates a key and splits it into shares.
     ///
     /// # Errors
     /// The share count or threshold is invalid.
     pub fn generate(
-        of: Shares,
+        kind: ShareKind,
         shares: u8,
         threshold: u8,
         random: &mut dyn Random,
@@ -53,36 +53,36 @@ impl Candidate {
         let key = RootKey::generate(random);
         let split = shamir::split(key.expose(), shares, threshold, random)?;
         let candidate = Self {
-            of,
+            kind,
             key,
-            guard: Guard::Shares(shares, threshold),
-            digests: Some(ShareDigests::of(&split, random)),
-            kept: None,
+            protection: Protection::Shares(shares, threshold),
+            digests: Some(ShareDigests::from_shares(&split, random)),
+            backup: None,
         };
         Ok((candidate, split))
     }
 
     /// Creates a candidate from a root key that the seal provider encrypted. It has no shares.
-    pub fn of_provider(key: RootKey, stored: StoredRootKey) -> Self {
+    pub fn from_provider(key: RootKey, stored: StoredRootKey) -> Self {
         Self {
-            of: Shares::Root,
+            kind: ShareKind::Root,
             key,
-            guard: Guard::Provider(stored),
+            protection: Protection::Provider(stored),
             digests: None,
-            kept: None,
+            backup: None,
         }
     }
 
     /// Attaches PGP-encrypted shares, to be stored as a backup when the key takes effect.
-    pub fn keep(&mut self, backup: SharesBackup) {
-        self.kept = Some(backup);
+    pub fn set_backup(&mut self, backup: SharesBackup) {
+        self.backup = Some(backup);
     }
 
     /// Returns the share count and threshold, or zeros if a seal provider protects the key.
-    pub fn split(&self) -> (u8, u8) {
-        match self.guard {
-            Guard::Shares(shares, threshold) => (shares, threshold),
-            Guard::Provider(_) => (0, 0),
+    pub fn shares_and_threshold(&self) -> (u8, u8) {
+        match self.protection {
+            Protection::Shares(shares, threshold) => (shares, threshold),
+            Protection::Provider(_) => (0, 0),
         }
     }
 
@@ -90,21 +90,21 @@ impl Candidate {
     pub fn has_share(&self, share: &Share) -> bool {
         self.digests
             .as_ref()
-            .is_some_and(|digests| digests.has(share))
+            .is_some_and(|digests| digests.contains(share))
     }
 
     /// Returns whether `shares` reconstruct this key.
-    pub fn is_given_by(&self, shares: &[Share]) -> bool {
+    pub fn matches_shares(&self, shares: &[Share]) -> bool {
         let combined = shamir::combine(shares).ok();
         let key = combined.and_then(|key| RootKey::from_slice(key.expose()));
         key.is_some_and(|key| key == self.key)
     }
 
     /// Returns whether this is the cluster's current root or recovery key.
-    pub fn is_in_force(&self, view: &View<'_>) -> Result<bool, SealError> {
-        let key = match self.of {
-            Shares::Root => view.get::<RootKeys>(&())?.map(|row| row.value),
-            Shares::Recovery => view.get::<RecoveryKeys>(&())?.map(|row| row.value),
+    pub fn is_installed(&self, view: &View<'_>) -> Result<bool, SealError> {
+        let key = match self.kind {
+            ShareKind::Root => view.get::<RootKeys>(&())?.map(|row| row.value),
+            ShareKind::Recovery => view.get::<RecoveryKeys>(&())?.map(|row| row.value),
         };
         Ok(key.is_some_and(|key| key == self.key))
     }
@@ -114,11 +114,11 @@ impl Candidate {
 ///
 /// # Errors
 /// The cluster has no such key, or storage cannot be read.
-pub fn has_shares(view: &View<'_>, of: Shares) -> Result<bool, SealError> {
+pub fn has_shares(view: &View<'_>, kind: ShareKind) -> Result<bool, SealError> {
     let has_provider = view.mod_revision::<StoredRootKeys>(&())?.is_some();
-    match (of, has_provider) {
-        (Shares::Root, true) => Ok(false),
-        (Shares::Recovery, false) => Err(SealError::NoSuchShares(
+    match (kind, has_provider) {
+        (ShareKind::Root, true) => Ok(false),
+        (ShareKind::Recovery, false) => Err(SealError::NoSuchShares(
             "this cluster has no recovery shares because it does not use auto-unseal",
         )),
         _ => Ok(true),
@@ -132,16 +132,16 @@ pub fn has_shares(view: &View<'_>, of: Shares) -> Result<bool, SealError> {
 /// storage cannot be read.
 pub fn rekey(
     view: &View<'_>,
-    quorum: &Quorum,
-    candidate: &Candidate,
+    quorum: &ShareQuorum,
+    candidate: &CandidateKey,
     now: UnixMillis,
     random: &mut dyn Random,
 ) -> Result<Txn, SealError> {
     quorum.check(view)?;
-    let has_shares = has_shares(view, candidate.of)?;
+    let has_shares = has_shares(view, candidate.kind)?;
     let mut txn = Txn::default();
-    match &candidate.guard {
-        Guard::Shares(shares, threshold) if has_shares => {
+    match &candidate.protection {
+        Protection::Shares(shares, threshold) if has_shares => {
             let config = SealConfig {
                 shares: *shares,
                 threshold: *threshold,
@@ -150,7 +150,7 @@ pub fn rekey(
             txn.insert_plain::<SealConfigs>(&(), &config)?;
         }
         // The current shares belong to the recovery key, which does not change.
-        Guard::Provider(stored) if !has_shares => {
+        Protection::Provider(stored) if !has_shares => {
             txn.insert_plain::<StoredRootKeys>(&(), stored)?;
         }
         _ => return Err(SealError::Stale),
@@ -159,19 +159,19 @@ pub fn rekey(
     if let Some(digests) = &candidate.digests {
         txn.insert_plain::<ShareDigestSets>(&(), digests)?;
     }
-    if let Some(kept) = &candidate.kept {
-        txn.insert::<SharesBackups>(barrier, &candidate.of, kept, random)?;
+    if let Some(backup) = &candidate.backup {
+        txn.insert::<SharesBackups>(barrier, &candidate.kind, backup, random)?;
     }
-    match candidate.of {
-        Shares::Recovery => txn.insert::<RecoveryKeys>(barrier, &(), key, random)?,
-        Shares::Root => {
+    match candidate.kind {
+        ShareKind::Recovery => txn.insert::<RecoveryKeys>(barrier, &(), key, random)?,
+        ShareKind::Root => {
             let (_, keyring) = open_keyring(view)?;
             txn.insert_plain::<Keyrings>(&(), &keyring.seal(key, random)?.into())?;
             txn.insert::<RootKeys>(barrier, &(), key, random)?;
-            for term in copies(view)? {
-                let place = key_of::<RootKeysBefore>(&term);
-                let plain = RootKeys::encode(key);
-                let copy = barrier.seal_under(term, &place, &plain, random)?;
+            for term in root_key_copy_terms(view)? {
+                let storage_key = key_of::<RootKeysBefore>(&term);
+                let plaintext = RootKeys::encode(key);
+                let copy = barrier.seal_under(term, &storage_key, &plaintext, random)?;
                 txn.insert_plain::<RootKeysBefore>(&term, &copy.into())?;
             }
         }

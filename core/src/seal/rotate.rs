@@ -79,9 +79,9 @@ pub(super) fn add_key(
 
 /// Returns the terms that have a copy of the root key. Each copy must be rewritten when the root
 /// key changes.
-pub(super) fn copies(view: &View<'_>) -> Result<Vec<u32>, SealError> {
+pub(super) fn root_key_copy_terms(view: &View<'_>) -> Result<Vec<u32>, SealError> {
     let range = range_of::<RootKeysBefore>(&[]);
-    let most = TERMS_FOLLOWED as usize + 1;
-    let rows = view.scan::<RootKeysBefore>(range, most)?;
+    let limit = TERMS_FOLLOWED as usize + 1;
+    let rows = view.scan::<RootKeysBefore>(range, limit)?;
     Ok(rows.into_iter().map(|row| row.key).collect())
 }

@@ -66,11 +66,11 @@ pub(super) fn write_config(
     random: &mut dyn Random,
 ) -> Result<Txn, SealError> {
     let row = config(view)?;
-    let mut wanted = row
+    let mut updated = row
         .as_ref()
         .map_or_else(RotationConfig::default, |row| row.value);
     if let Some(enabled) = change.enabled {
-        wanted.enabled = enabled;
+        updated.enabled = enabled;
     }
     if let Some(operations) = change.max_operations {
         if !(ROTATION_OPERATIONS_MIN..=ROTATION_OPERATIONS_MAX).contains(&operations) {
@@ -78,7 +78,7 @@ pub(super) fn write_config(
                 "max_operations: must be between 1000000 and 3865470566",
             ));
         }
-        wanted.max_operations = operations;
+        updated.max_operations = operations;
     }
     if let Some(interval) = change.interval {
         let is_short = interval.as_seconds() < ROTATION_INTERVAL_SECONDS_MIN;
@@ -87,14 +87,14 @@ pub(super) fn write_config(
                 "interval: must be at least 24 hours, or 0 to disable rotation by age",
             ));
         }
-        wanted.interval = (!interval.is_zero()).then_some(interval);
+        updated.interval = (!interval.is_zero()).then_some(interval);
     }
     let (barrier, mut txn) = (view.barrier(), Txn::default());
     match row {
-        None => txn.insert::<RotationConfigs>(barrier, &(), &wanted, random)?,
+        None => txn.insert::<RotationConfigs>(barrier, &(), &updated, random)?,
         Some(row) => {
             let row = Row {
-                value: wanted,
+                value: updated,
                 ..row
             };
             txn.update::<RotationConfigs>(barrier, &row, random)?;
@@ -125,11 +125,11 @@ pub fn rotate_when_due(
         return Ok(None);
     }
     let (_, keyring) = open_keyring(view)?;
-    let is_used_up = operations(view, &keyring)? >= config.max_operations;
+    let is_exhausted = operations(view, &keyring)? >= config.max_operations;
     let is_old = config
         .interval
         .is_some_and(|interval| keyring.term_created().saturating_add(interval) <= now);
-    if is_used_up || is_old {
+    if is_exhausted || is_old {
         return add_key(view, now, random).map(Some);
     }
     Ok(None)

@@ -17,7 +17,7 @@ const CONTEXT: &[u8] = b"tenure stored root key v1";
 /// The static seal key failed to encrypt or decrypt the root key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("failed to decrypt the stored root key with this key")]
-pub struct StoredError;
+pub struct StaticSealError;
 
 /// Encrypts a root key as nonce, ciphertext and tag.
 ///
@@ -27,12 +27,12 @@ pub fn seal_stored(
     key: &Secret<[u8; KEY_BYTES]>,
     root: &RootKey,
     random: &mut dyn Random,
-) -> Result<Vec<u8>, StoredError> {
+) -> Result<Vec<u8>, StaticSealError> {
     let nonce: [u8; NONCE_BYTES] = array(random);
     let mut out = nonce.to_vec();
     AeadKey::new(key.expose())
         .and_then(|key| key.seal(&nonce, CONTEXT, root.expose(), &mut out))
-        .map_err(|_| StoredError)?;
+        .map_err(|_| StaticSealError)?;
     Ok(out)
 }
 
@@ -40,12 +40,15 @@ pub fn seal_stored(
 ///
 /// # Errors
 /// The key is wrong, or the ciphertext was modified.
-pub fn open_stored(key: &Secret<[u8; KEY_BYTES]>, sealed: &[u8]) -> Result<RootKey, StoredError> {
+pub fn open_stored(
+    key: &Secret<[u8; KEY_BYTES]>,
+    sealed: &[u8],
+) -> Result<RootKey, StaticSealError> {
     let (nonce, ciphertext) = sealed
         .split_first_chunk::<NONCE_BYTES>()
-        .ok_or(StoredError)?;
+        .ok_or(StaticSealError)?;
     let opened: Zeroizing<Vec<u8>> = AeadKey::new(key.expose())
         .and_then(|key| key.open(nonce, CONTEXT, ciphertext))
-        .map_err(|_| StoredError)?;
-    RootKey::from_slice(&opened).ok_or(StoredError)
+        .map_err(|_| StaticSealError)?;
+    RootKey::from_slice(&opened).ok_or(StaticSealError)
 }

@@ -15,7 +15,7 @@ use crate::{
         SealConfig, SealConfigs, StoredRootKey, StoredRootKeys, Txn, View, range_of, read_plain,
     },
     testing::{MemoryStore, TestRandom, cases},
-    token::Shares,
+    token::ShareKind,
     types::{
         PolicyName, Secret, Ttl, UnixMillis,
         limits::{
@@ -82,21 +82,23 @@ impl TestCluster {
         self.commit(txn);
     }
 
-    fn prove(&self, shares: &[Share]) -> Result<Quorum, SealError> {
-        Quorum::prove(&View::new(&self.store, &self.active), shares)
+    fn verify_quorum(&self, shares: &[Share]) -> Result<ShareQuorum, SealError> {
+        ShareQuorum::verify(&View::new(&self.store, &self.active), shares)
     }
 
     fn rekey(&mut self, shares: u8, threshold: u8) {
-        let quorum = self.prove(&self.shares[..self.threshold.into()]).unwrap();
+        let quorum = self
+            .verify_quorum(&self.shares[..self.threshold.into()])
+            .unwrap();
         let (candidate, new) =
-            Candidate::generate(Shares::Root, shares, threshold, &mut self.random).unwrap();
+            CandidateKey::generate(ShareKind::Root, shares, threshold, &mut self.random).unwrap();
         let view = View::new(&self.store, &self.active);
-        assert!(!candidate.is_in_force(&view).unwrap());
+        assert!(!candidate.is_installed(&view).unwrap());
         let now = UnixMillis::new(3);
         let txn = rekey(&view, &quorum, &candidate, now, &mut self.random).unwrap();
         self.commit(txn);
         let view = View::new(&self.store, &self.active);
-        assert!(candidate.is_in_force(&view).unwrap());
+        assert!(candidate.is_installed(&view).unwrap());
         (self.shares, self.threshold) = (new, threshold);
     }
 
@@ -106,7 +108,7 @@ impl TestCluster {
             name: name.clone(),
             text: "canary".into(),
         };
-        let key = crate::policy::key_of_policy(&self.active, &name);
+        let key = crate::policy::policy_key(&self.active, &name);
         let mut txn = Txn::default();
         txn.insert::<Policies>(&self.active, &key, &record, &mut self.random)
             .unwrap();
@@ -115,10 +117,10 @@ impl TestCluster {
     }
 
     /// Asserts that `barrier` can decrypt everything written so far.
-    fn reads_all(&self, barrier: &Barrier) {
+    fn assert_reads_all(&self, barrier: &Barrier) {
         let view = View::new(&self.store, barrier);
         for name in &self.written {
-            let key = crate::policy::key_of_policy(barrier, name);
+            let key = crate::policy::policy_key(barrier, name);
             assert!(view.get::<Policies>(&key).unwrap().is_some());
         }
     }
@@ -133,65 +135,65 @@ proptest! {
     /// rotation that stores the root key only under the new term. Either would lock out a lagging
     /// node.
     #[test]
-    fn who_was_away_follows(
+    fn lagging_nodes_follow_key_changes(
         seed: u64,
         steps in prop::collection::vec((0u8..3, prop::collection::vec(any::<bool>(), 3)), 1..24),
     ) {
-        let mut world = TestCluster::new(seed);
-        let mut nodes: Vec<Barrier> = (0..3).map(|_| world.follower(&world.active).unwrap()).collect();
+        let mut cluster = TestCluster::new(seed);
+        let mut nodes: Vec<Barrier> = (0..3).map(|_| cluster.follower(&cluster.active).unwrap()).collect();
         let mut old_shares: Vec<Vec<Share>> = Vec::new();
         for (step, follows) in steps {
             match step {
-                0 => world.rotate(),
+                0 => cluster.rotate(),
                 1 => {
-                    old_shares.push(world.shares.clone());
+                    old_shares.push(cluster.shares.clone());
                     let threshold = 2 + (old_shares.len() % 4) as u8;
-                    world.rekey(threshold + 1, threshold);
+                    cluster.rekey(threshold + 1, threshold);
                 }
-                _ => world.write(),
+                _ => cluster.write(),
             }
             for (node, follows) in nodes.iter_mut().zip(follows) {
                 if follows {
-                    *node = world.follower(node).unwrap();
-                    prop_assert_eq!(node.term(), world.active.term());
-                    world.reads_all(node);
+                    *node = cluster.follower(node).unwrap();
+                    prop_assert_eq!(node.term(), cluster.active.term());
+                    cluster.assert_reads_all(node);
                 }
             }
         }
         for node in &nodes {
-            let node = world.follower(node).unwrap();
-            prop_assert_eq!(node.term(), world.active.term());
-            world.reads_all(&node);
+            let node = cluster.follower(node).unwrap();
+            prop_assert_eq!(node.term(), cluster.active.term());
+            cluster.assert_reads_all(&node);
         }
         // The current shares decrypt the keyring from scratch, and the old ones are rejected.
-        let threshold = usize::from(world.threshold);
-        let combined = shamir::combine(&world.shares[..threshold]).unwrap();
+        let threshold = usize::from(cluster.threshold);
+        let combined = shamir::combine(&cluster.shares[..threshold]).unwrap();
         let root = RootKey::from_slice(combined.expose()).unwrap();
-        let sealed = read_plain::<Keyrings>(&world.store, &()).unwrap().unwrap();
+        let sealed = read_plain::<Keyrings>(&cluster.store, &()).unwrap().unwrap();
         let keyring = Keyring::open(&root, &sealed).unwrap();
-        world.reads_all(&Barrier::new(&keyring).unwrap());
+        cluster.assert_reads_all(&Barrier::new(&keyring).unwrap());
         for old in &old_shares {
-            prop_assert!(matches!(world.prove(old), Err(SealError::WrongShares)));
-            let mixed: Vec<Share> = old[..1].iter().chain(&world.shares[1..threshold]).cloned().collect();
-            prop_assert!(matches!(world.prove(&mixed), Err(SealError::WrongShares)));
+            prop_assert!(matches!(cluster.verify_quorum(old), Err(SealError::WrongShares)));
+            let mixed: Vec<Share> = old[..1].iter().chain(&cluster.shares[1..threshold]).cloned().collect();
+            prop_assert!(matches!(cluster.verify_quorum(&mixed), Err(SealError::WrongShares)));
         }
         if threshold > 2 {
-            let few = world.prove(&world.shares[..threshold - 1]);
+            let few = cluster.verify_quorum(&cluster.shares[..threshold - 1]);
             prop_assert!(matches!(few, Err(SealError::WrongShares)));
         }
-        prop_assert!(world.prove(&world.shares[..threshold]).is_ok());
+        prop_assert!(cluster.verify_quorum(&cluster.shares[..threshold]).is_ok());
     }
 }
 
 #[test]
-fn new_values_have_the_new_term_and_old_ones_stay() {
-    let mut world = TestCluster::new(1);
-    world.write();
-    world.rotate();
-    world.write();
-    let view = View::new(&world.store, &world.active);
+fn rotation_applies_only_to_new_writes() {
+    let mut cluster = TestCluster::new(1);
+    cluster.write();
+    cluster.rotate();
+    cluster.write();
+    let view = View::new(&cluster.store, &cluster.active);
     let rows = range_of::<Policies>(&[]);
-    let terms: Vec<u8> = world
+    let terms: Vec<u8> = cluster
         .store
         .records()
         .range(rows.0..rows.1)
@@ -199,52 +201,56 @@ fn new_values_have_the_new_term_and_old_ones_stay() {
         .collect();
     assert!(terms.contains(&1) && terms.contains(&2), "{terms:?}");
     drop(view);
-    world.reads_all(&world.active);
+    cluster.assert_reads_all(&cluster.active);
 }
 
 #[test]
-fn who_was_away_too_long_is_told_so() {
-    let mut world = TestCluster::new(2);
-    let start = world.follower(&world.active).unwrap();
+fn following_fails_after_too_many_missed_rotations() {
+    let mut cluster = TestCluster::new(2);
+    let start = cluster.follower(&cluster.active).unwrap();
     for _ in 0..TERMS_FOLLOWED {
-        world.rotate();
+        cluster.rotate();
     }
-    assert!(world.follower(&start).is_ok());
-    world.rotate();
-    assert!(matches!(world.follower(&start), Err(SealError::Missing(_))));
+    assert!(cluster.follower(&start).is_ok());
+    cluster.rotate();
+    assert!(matches!(
+        cluster.follower(&start),
+        Err(SealError::Missing(_))
+    ));
     let copies = range_of::<RootKeysBefore>(&[]);
-    let kept = world.store.records().range(copies.0..copies.1).count();
-    assert_eq!(kept, TERMS_FOLLOWED as usize);
+    let copy_count = cluster.store.records().range(copies.0..copies.1).count();
+    assert_eq!(copy_count, TERMS_FOLLOWED as usize);
 }
 
 #[test]
 fn another_cluster_is_not_followed() {
-    let (world, other) = (TestCluster::new(3), TestCluster::new(4));
-    assert!(world.follower(&other.active).is_err());
+    let (cluster, other) = (TestCluster::new(3), TestCluster::new(4));
+    assert!(cluster.follower(&other.active).is_err());
 }
 
 /// A quorum that was verified before a rekey is no longer valid.
 #[test]
-fn a_proof_ends_with_the_shares_that_gave_it() {
-    let mut world = TestCluster::new(5);
-    let quorum = world.prove(&world.shares[..3]).unwrap();
-    world.rekey(3, 2);
-    let (candidate, _) = Candidate::generate(Shares::Root, 1, 1, &mut world.random).unwrap();
-    let view = View::new(&world.store, &world.active);
+fn rekey_invalidates_an_earlier_quorum() {
+    let mut cluster = TestCluster::new(5);
+    let quorum = cluster.verify_quorum(&cluster.shares[..3]).unwrap();
+    cluster.rekey(3, 2);
+    let (candidate, _) =
+        CandidateKey::generate(ShareKind::Root, 1, 1, &mut cluster.random).unwrap();
+    let view = View::new(&cluster.store, &cluster.active);
     let now = UnixMillis::new(9);
-    let refused = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1));
-    assert!(matches!(refused, Err(SealError::Stale)));
+    let result = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1));
+    assert!(matches!(result, Err(SealError::Stale)));
 }
 
 /// With auto-unseal, recovery shares prove the quorum. Rekeying them leaves the keyring unchanged.
 #[test]
-fn recovery_shares_guard_what_a_provider_opens() {
-    let mut world = TestCluster::new(6);
-    let recovery = RootKey::generate(&mut world.random);
-    let shares = shamir::split(recovery.expose(), 3, 2, &mut world.random).unwrap();
+fn auto_unseal_uses_recovery_shares_for_the_quorum() {
+    let mut cluster = TestCluster::new(6);
+    let recovery = RootKey::generate(&mut cluster.random);
+    let shares = shamir::split(recovery.expose(), 3, 2, &mut cluster.random).unwrap();
     let mut txn = Txn::default();
-    let barrier = &world.active;
-    txn.insert::<RecoveryKeys>(barrier, &(), &recovery, &mut world.random)
+    let barrier = &cluster.active;
+    txn.insert::<RecoveryKeys>(barrier, &(), &recovery, &mut cluster.random)
         .unwrap();
     let stored = StoredRootKey {
         provider: "static".into(),
@@ -252,28 +258,41 @@ fn recovery_shares_guard_what_a_provider_opens() {
         sealed: vec![1],
     };
     txn.insert_plain::<StoredRootKeys>(&(), &stored).unwrap();
-    let before = read_plain::<Keyrings>(&world.store, &()).unwrap();
-    world.commit(txn);
-    assert!(world.prove(&world.shares[..3]).is_err());
-    let quorum = world.prove(&shares[1..]).unwrap();
+    let before = read_plain::<Keyrings>(&cluster.store, &()).unwrap();
+    cluster.commit(txn);
+    assert!(cluster.verify_quorum(&cluster.shares[..3]).is_err());
+    let quorum = cluster.verify_quorum(&shares[1..]).unwrap();
     let now = UnixMillis::new(4);
-    let candidate = |of| Candidate::generate(of, 5, 3, &mut TestRandom::new(8)).unwrap();
-    let (of_root, _) = candidate(Shares::Root);
-    let (of_recovery, new) = candidate(Shares::Recovery);
-    let view = View::new(&world.store, &world.active);
-    let refused = rekey(&view, &quorum, &of_root, now, &mut TestRandom::new(1));
-    assert!(matches!(refused, Err(SealError::Stale)));
-    let txn = rekey(&view, &quorum, &of_recovery, now, &mut TestRandom::new(1)).unwrap();
+    let candidate = |kind| CandidateKey::generate(kind, 5, 3, &mut TestRandom::new(8)).unwrap();
+    let (root_candidate, _) = candidate(ShareKind::Root);
+    let (recovery_candidate, new) = candidate(ShareKind::Recovery);
+    let view = View::new(&cluster.store, &cluster.active);
+    let result = rekey(
+        &view,
+        &quorum,
+        &root_candidate,
+        now,
+        &mut TestRandom::new(1),
+    );
+    assert!(matches!(result, Err(SealError::Stale)));
+    let txn = rekey(
+        &view,
+        &quorum,
+        &recovery_candidate,
+        now,
+        &mut TestRandom::new(1),
+    )
+    .unwrap();
     drop(view);
-    world.commit(txn);
-    assert!(world.prove(&shares[1..]).is_err());
-    assert!(world.prove(&new[..3]).is_ok());
-    let after: Option<Bytes> = read_plain::<Keyrings>(&world.store, &()).unwrap();
+    cluster.commit(txn);
+    assert!(cluster.verify_quorum(&shares[1..]).is_err());
+    assert!(cluster.verify_quorum(&new[..3]).is_ok());
+    let after: Option<Bytes> = read_plain::<Keyrings>(&cluster.store, &()).unwrap();
     assert_eq!(before, after);
-    let plain = TestCluster::new(7);
-    let view = View::new(&plain.store, &plain.active);
+    let shamir_cluster = TestCluster::new(7);
+    let view = View::new(&shamir_cluster.store, &shamir_cluster.active);
     assert!(matches!(
-        has_shares(&view, Shares::Recovery),
+        has_shares(&view, ShareKind::Recovery),
         Err(SealError::NoSuchShares(_))
     ));
 }
@@ -283,46 +302,48 @@ fn recovery_shares_guard_what_a_provider_opens() {
 ///
 /// Guards against leaving the provider's record unchanged.
 #[test]
-fn a_provider_keeps_a_new_root_key() {
-    let mut world = TestCluster::new(8);
-    let recovery = RootKey::generate(&mut world.random);
-    let shares = shamir::split(recovery.expose(), 3, 2, &mut world.random).unwrap();
+fn root_key_can_be_replaced_under_auto_unseal() {
+    let mut cluster = TestCluster::new(8);
+    let recovery = RootKey::generate(&mut cluster.random);
+    let shares = shamir::split(recovery.expose(), 3, 2, &mut cluster.random).unwrap();
     let stored = |id: &str| StoredRootKey {
         provider: "static".into(),
         key_id: id.into(),
         sealed: vec![1],
     };
     let mut txn = Txn::default();
-    txn.insert::<RecoveryKeys>(&world.active, &(), &recovery, &mut world.random)
+    txn.insert::<RecoveryKeys>(&cluster.active, &(), &recovery, &mut cluster.random)
         .unwrap();
     txn.insert_plain::<StoredRootKeys>(&(), &stored("old"))
         .unwrap();
-    world.commit(txn);
-    world.write();
-    let away = world.follower(&world.active).unwrap();
-    world.rotate();
-    let before = read_plain::<SealConfigs>(&world.store, &()).unwrap();
-    let quorum = world.prove(&shares[..2]).unwrap();
-    let new = RootKey::generate(&mut world.random);
-    let candidate = Candidate::of_provider(new.clone(), stored("new"));
-    let view = View::new(&world.store, &world.active);
+    cluster.commit(txn);
+    cluster.write();
+    let lagging = cluster.follower(&cluster.active).unwrap();
+    cluster.rotate();
+    let before = read_plain::<SealConfigs>(&cluster.store, &()).unwrap();
+    let quorum = cluster.verify_quorum(&shares[..2]).unwrap();
+    let new = RootKey::generate(&mut cluster.random);
+    let candidate = CandidateKey::from_provider(new.clone(), stored("new"));
+    let view = View::new(&cluster.store, &cluster.active);
     let now = UnixMillis::new(4);
     let txn = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1)).unwrap();
     drop(view);
-    world.commit(txn);
-    assert!(follow(&world.store, &away).unwrap().root == new);
-    world.reads_all(&world.follower(&away).unwrap());
-    let kept = read_plain::<StoredRootKeys>(&world.store, &()).unwrap();
-    assert_eq!(kept, Some(stored("new")));
-    let config = read_plain::<SealConfigs>(&world.store, &()).unwrap();
+    cluster.commit(txn);
+    assert!(follow(&cluster.store, &lagging).unwrap().root == new);
+    cluster.assert_reads_all(&cluster.follower(&lagging).unwrap());
+    let stored_key = read_plain::<StoredRootKeys>(&cluster.store, &()).unwrap();
+    assert_eq!(stored_key, Some(stored("new")));
+    let config = read_plain::<SealConfigs>(&cluster.store, &()).unwrap();
     assert_eq!(config, before);
-    assert!(world.prove(&shares[1..]).is_ok());
+    assert!(cluster.verify_quorum(&shares[1..]).is_ok());
     // A cluster that uses unseal shares rejects a provider-protected candidate.
-    let plain = TestCluster::new(9);
-    let quorum = plain.prove(&plain.shares[..3]).unwrap();
-    let view = View::new(&plain.store, &plain.active);
-    let refused = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1));
-    assert!(matches!(refused, Err(SealError::Stale)));
+    let shamir_cluster = TestCluster::new(9);
+    let quorum = shamir_cluster
+        .verify_quorum(&shamir_cluster.shares[..3])
+        .unwrap();
+    let view = View::new(&shamir_cluster.store, &shamir_cluster.active);
+    let result = rekey(&view, &quorum, &candidate, now, &mut TestRandom::new(1));
+    assert!(matches!(result, Err(SealError::Stale)));
 }
 
 /// Rotation is due by age or by operation count, unless it is disabled. A rekey resets neither.
@@ -330,8 +351,8 @@ fn a_provider_keeps_a_new_root_key() {
 /// Guards against measuring age from the epoch, counting operations from before the key was
 /// created, and ignoring `enabled`.
 #[test]
-fn a_barrier_key_is_due() {
-    let mut world = TestCluster::new(10);
+fn rotation_is_due_by_age_or_operation_count() {
+    let mut cluster = TestCluster::new(10);
     let day = Ttl::from_seconds(ROTATION_INTERVAL_SECONDS_MIN).unwrap();
     let at = |seconds: u64| UnixMillis::new(1 + seconds * 1_000);
     let change = |enabled, max_operations, interval| WriteRotationConfig {
@@ -339,19 +360,19 @@ fn a_barrier_key_is_due() {
         max_operations,
         interval,
     };
-    let write = |world: &mut TestCluster, change: WriteRotationConfig| {
-        let view = View::new(&world.store, &world.active);
+    let write = |cluster: &mut TestCluster, change: WriteRotationConfig| {
+        let view = View::new(&cluster.store, &cluster.active);
         let txn = write_config(&view, &change, &mut TestRandom::new(1))?;
         drop(view);
-        world.commit(txn);
+        cluster.commit(txn);
         Ok::<_, SealError>(())
     };
-    let is_due = |world: &TestCluster, now| {
-        let view = View::new(&world.store, &world.active);
+    let is_due = |cluster: &TestCluster, now| {
+        let view = View::new(&cluster.store, &cluster.active);
         let due = rotate_when_due(&view, now, &mut TestRandom::new(2)).unwrap();
         due.is_some()
     };
-    assert!(!is_due(&world, UnixMillis::new(u64::MAX)));
+    assert!(!is_due(&cluster, UnixMillis::new(u64::MAX)));
     for bad in [
         change(None, Some(ROTATION_OPERATIONS_MIN - 1), None),
         change(None, Some(ROTATION_OPERATIONS_MAX + 1), None),
@@ -359,50 +380,50 @@ fn a_barrier_key_is_due() {
         change(None, None, Some(Ttl::from_seconds(86_399).unwrap())),
     ] {
         assert!(matches!(
-            write(&mut world, bad),
+            write(&mut cluster, bad),
             Err(SealError::Rotation(_))
         ));
     }
-    write(&mut world, change(None, None, Some(day))).unwrap();
-    world.rekey(3, 2);
-    assert!(!is_due(&world, at(86_399)) && is_due(&world, at(86_400)));
-    let view = View::new(&world.store, &world.active);
+    write(&mut cluster, change(None, None, Some(day))).unwrap();
+    cluster.rekey(3, 2);
+    assert!(!is_due(&cluster, at(86_399)) && is_due(&cluster, at(86_400)));
+    let view = View::new(&cluster.store, &cluster.active);
     let txn = rotate_when_due(&view, at(86_400), &mut TestRandom::new(2)).unwrap();
     drop(view);
-    world.commit(txn.unwrap());
-    assert!(!is_due(&world, at(2 * 86_400 - 1)) && is_due(&world, at(2 * 86_400)));
-    write(&mut world, change(Some(false), None, None)).unwrap();
-    assert!(!is_due(&world, at(2 * 86_400)));
-    write(&mut world, change(Some(true), None, Some(Ttl::ZERO))).unwrap();
-    assert!(!is_due(&world, at(2 * 86_400)));
+    cluster.commit(txn.unwrap());
+    assert!(!is_due(&cluster, at(2 * 86_400 - 1)) && is_due(&cluster, at(2 * 86_400)));
+    write(&mut cluster, change(Some(false), None, None)).unwrap();
+    assert!(!is_due(&cluster, at(2 * 86_400)));
+    write(&mut cluster, change(Some(true), None, Some(Ttl::ZERO))).unwrap();
+    assert!(!is_due(&cluster, at(2 * 86_400)));
     write(
-        &mut world,
+        &mut cluster,
         change(None, Some(ROTATION_OPERATIONS_MIN), None),
     )
     .unwrap();
     // Operations from before the key was created do not count.
     let fewer = ROTATION_OPERATIONS_MIN - 1;
-    world.store.skip_revisions(fewer);
-    assert!(is_due(&world, at(1)));
-    world.rotate();
-    assert!(!is_due(&world, at(1)));
-    world.store.skip_revisions(fewer);
-    world.rekey(4, 3);
-    assert!(is_due(&world, at(1)));
-    world.rotate();
-    assert!(!is_due(&world, at(1)));
+    cluster.store.skip_revisions(fewer);
+    assert!(is_due(&cluster, at(1)));
+    cluster.rotate();
+    assert!(!is_due(&cluster, at(1)));
+    cluster.store.skip_revisions(fewer);
+    cluster.rekey(4, 3);
+    assert!(is_due(&cluster, at(1)));
+    cluster.rotate();
+    assert!(!is_due(&cluster, at(1)));
     // A restore skips revisions, so the count restarts there.
-    world.store.skip_revisions(ROTATION_OPERATIONS_MAX);
+    cluster.store.skip_revisions(ROTATION_OPERATIONS_MAX);
     let mut restored = Txn::default();
     restored.insert_plain::<RestoreMarks>(&(), &()).unwrap();
-    world.commit(restored);
-    assert!(!is_due(&world, at(1)));
-    world.store.skip_revisions(fewer + 1);
-    assert!(is_due(&world, at(1)));
+    cluster.commit(restored);
+    assert!(!is_due(&cluster, at(1)));
+    cluster.store.skip_revisions(fewer + 1);
+    assert!(is_due(&cluster, at(1)));
 }
 
 #[test]
-fn the_stored_root_key_opens_with_its_key_alone() {
+fn stored_root_key_decrypts_only_with_its_key() {
     let mut random = TestRandom::new(9);
     let root = RootKey::generate(&mut random);
     let (key, other) = (Secret::new([7; 32]), Secret::new([8; 32]));

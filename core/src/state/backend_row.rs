@@ -37,7 +37,7 @@ impl BackendKey {
         Self {
             mount,
             kind,
-            name: barrier.name_hash(&NameHash::of_mount(&mount), name),
+            name: barrier.name_hash(&NameHash::for_mount(&mount), name),
             member: None,
         }
     }

@@ -29,10 +29,11 @@ impl Table for BatchLeases {
     }
 
     fn read_key(bytes: &[u8]) -> Option<Self::Key> {
-        let between = NameHash::ROOT.as_bytes().as_slice();
+        let separator = NameHash::ROOT.as_bytes().as_slice();
         let mut hashes = bytes.chunks(NameHash::BYTES);
-        let (path, rest) = bytes.split_at(hashes.position(|hash| hash == between)? * between.len());
-        let lease = rest.get(between.len()..)?;
+        let (path, rest) =
+            bytes.split_at(hashes.position(|hash| hash == separator)? * separator.len());
+        let lease = rest.get(separator.len()..)?;
         Some((NameChain::from_slice(path)?, NameChain::from_slice(lease)?))
     }
 

@@ -28,7 +28,7 @@ const CUBBYHOLE: u8 = 2;
 
 impl CleanupQueue {
     /// Returns whether a storage key belongs to this table.
-    pub fn concerns(key: &[u8]) -> bool {
+    pub fn owns_key(key: &[u8]) -> bool {
         strip::<Self>(key).is_some()
     }
 }

@@ -10,7 +10,7 @@ use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::{
-    credential_queue::Stage,
+    credential_queue::RevocationStage,
     table::{FORMAT, Table, known_format},
 };
 use crate::{
@@ -38,14 +38,14 @@ pub struct CredentialRecord {
     pub data: Secret<Vec<u8>>,
     /// The time until which the call that creates the credential may still take effect. `None` once
     /// that call has finished.
-    pub unsettled_until: Option<UnixMillis>,
+    pub creation_deadline: Option<UnixMillis>,
     /// Number of revocation attempts that the external system rejected.
-    pub refusals: u32,
+    pub failures: u32,
     /// The error and time of the last rejected attempt.
-    pub refused: Option<(String, UnixMillis)>,
+    pub last_failure: Option<(String, UnixMillis)>,
     /// The queue position of the next attempt. `None` if it has not moved since its lease
     /// terminated.
-    pub queued: Option<(Stage, UnixMillis)>,
+    pub queued: Option<(RevocationStage, UnixMillis)>,
 }
 
 /// The part of a lease record that describes its credential.
@@ -77,7 +77,7 @@ impl Table for Credentials {
     }
 
     fn encode(value: &CredentialRecord) -> Zeroizing<Vec<u8>> {
-        let refused = value.refused.as_ref();
+        let failure = value.last_failure.as_ref();
         let plain = proto::Credential {
             format: FORMAT,
             path: value.lease.path().as_str().into(),
@@ -87,10 +87,10 @@ impl Table for Credentials {
             token_hash: value.token.as_bytes().to_vec(),
             created_ms: value.created.get(),
             data: value.data.expose().clone(),
-            unsettled_until_ms: value.unsettled_until.map(UnixMillis::get),
-            refusals: value.refusals,
-            problem: refused.map_or_else(String::new, |(problem, _)| problem.clone()),
-            refused_ms: refused.map(|(_, at)| at.get()),
+            unsettled_until_ms: value.creation_deadline.map(UnixMillis::get),
+            refusals: value.failures,
+            problem: failure.map_or_else(String::new, |(problem, _)| problem.clone()),
+            refused_ms: failure.map(|(_, at)| at.get()),
             queued_stage: value.queued.map_or(0, |(stage, _)| stage as u32),
             queued_ms: value.queued.map(|(_, at)| at.get()),
         };
@@ -103,20 +103,23 @@ impl Table for Credentials {
             .filter(|p| known_format(p.format))?;
         let problem = std::mem::take(&mut plain.problem);
         Some(CredentialRecord {
-            lease: LeaseId::of(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
+            lease: LeaseId::from_parts(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
             mount: MountId::from_slice(&plain.mount)?,
             connection: std::mem::take(&mut plain.connection),
             token: TokenHash::from_slice(&plain.token_hash)?,
             created: UnixMillis::new(plain.created_ms),
             data: Secret::new(std::mem::take(&mut plain.data)),
-            unsettled_until: plain.unsettled_until_ms.map(UnixMillis::new),
-            refusals: plain.refusals,
-            refused: plain.refused_ms.map(|at| (problem, UnixMillis::new(at))),
+            creation_deadline: plain.unsettled_until_ms.map(UnixMillis::new),
+            failures: plain.refusals,
+            last_failure: plain.refused_ms.map(|at| (problem, UnixMillis::new(at))),
             queued: match plain.queued_ms {
                 None => None,
                 Some(at) => {
                     let stage = u8::try_from(plain.queued_stage).ok();
-                    Some((stage.and_then(Stage::of)?, UnixMillis::new(at)))
+                    Some((
+                        stage.and_then(RevocationStage::from_number)?,
+                        UnixMillis::new(at),
+                    ))
                 }
             },
         })
@@ -133,7 +136,7 @@ impl LeasedCredential {
         }
     }
 
-    pub(super) fn of(plain: &proto::LeasedCredential) -> Option<Self> {
+    pub(super) fn from_proto(plain: &proto::LeasedCredential) -> Option<Self> {
         Some(Self {
             mount: MountId::from_slice(&plain.mount)?,
             connection: NameHash::from_slice(&plain.connection)?,

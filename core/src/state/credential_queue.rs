@@ -29,7 +29,7 @@ pub struct ConnectionKey {
 
 /// A credential's revocation stage. Lower values are processed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub enum RevocationStage {
     /// The lease or its token was explicitly revoked.
     Revoked = 1,
     /// The lease has expired.
@@ -40,11 +40,11 @@ pub enum Stage {
     Live = 4,
 }
 
-impl Stage {
+impl RevocationStage {
     /// The stages that require revocation, in priority order.
-    pub const ENDED: [Self; 3] = [Self::Revoked, Self::Expired, Self::Irrevocable];
+    pub const PENDING: [Self; 3] = [Self::Revoked, Self::Expired, Self::Irrevocable];
 
-    pub(super) fn of(number: u8) -> Option<Self> {
+    pub(super) fn from_number(number: u8) -> Option<Self> {
         let all = [Self::Revoked, Self::Expired, Self::Irrevocable, Self::Live];
         all.into_iter().find(|stage| *stage as u8 == number)
     }
@@ -56,7 +56,7 @@ pub struct QueuedCredential {
     /// The connection through which the credential was created.
     pub connection: ConnectionKey,
     /// The revocation stage.
-    pub stage: Stage,
+    pub stage: RevocationStage,
     /// When the next revocation attempt is due.
     pub at: UnixMillis,
     /// The lease key.
@@ -71,23 +71,23 @@ impl ConnectionKey {
 
 impl CredentialQueue {
     /// Returns whether a storage key belongs to a credential that awaits revocation.
-    pub fn is_ended(key: &[u8]) -> bool {
+    pub fn awaits_revocation(key: &[u8]) -> bool {
         let row = strip::<Self>(key).and_then(Self::read_key);
-        row.is_some_and(|row| row.stage != Stage::Live)
+        row.is_some_and(|row| row.stage != RevocationStage::Live)
     }
 
     /// Returns the key range of a mount's credentials.
-    pub fn of_mount(mount: &MountId) -> (Bytes, Bytes) {
+    pub fn mount_range(mount: &MountId) -> (Bytes, Bytes) {
         range_of::<Self>(mount.as_bytes())
     }
 
     /// Returns the key range of a connection's credentials.
-    pub fn of_connection(connection: &ConnectionKey) -> (Bytes, Bytes) {
+    pub fn connection_range(connection: &ConnectionKey) -> (Bytes, Bytes) {
         range_of::<Self>(&connection.bytes())
     }
 
     /// Returns the key range of a connection's credentials in one stage.
-    pub fn in_stage(connection: &ConnectionKey, stage: Stage) -> (Bytes, Bytes) {
+    pub fn stage_range(connection: &ConnectionKey, stage: RevocationStage) -> (Bytes, Bytes) {
         let mut prefix = connection.bytes();
         prefix.push(stage as u8);
         range_of::<Self>(&prefix)
@@ -118,7 +118,7 @@ impl Table for CredentialQueue {
                 mount: MountId::from_slice(mount)?,
                 name: NameHash::from_slice(name)?,
             },
-            stage: Stage::of(stage)?,
+            stage: RevocationStage::from_number(stage)?,
             at: UnixMillis::new(u64::from_be_bytes(*at)),
             lease: NameChain::from_slice(lease)?,
         })

@@ -49,7 +49,7 @@ impl fmt::Debug for CubbyholeSecretRecord {
 impl CubbyholeSecretKey {
     /// Returns the key of a path in a token's cubbyhole.
     pub fn new(barrier: &Barrier, token: TokenHash, path: &str) -> Self {
-        let top = NameHash::of_token(&token);
+        let top = NameHash::for_token(&token);
         let below = |parent, name| barrier.name_hash(&parent, name);
         Self {
             token,

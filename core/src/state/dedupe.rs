@@ -25,7 +25,7 @@ pub struct DedupeRecord {
     /// Hash of the caller, method and request body.
     pub fingerprint: [u8; 32],
     /// The response, as the server encoded it.
-    pub answer: Secret<Vec<u8>>,
+    pub response: Secret<Vec<u8>>,
     /// Whether the response was wrapped, in which case `response` holds the wrapping information.
     pub wrapped: bool,
     /// When the record expires.
@@ -53,7 +53,7 @@ impl Table for Dedupes {
         let plain = proto::Dedupe {
             format: FORMAT,
             fingerprint: value.fingerprint.to_vec(),
-            answer: value.answer.expose().clone(),
+            answer: value.response.expose().clone(),
             expires_ms: value.expires.get(),
             wrapped: value.wrapped,
             pending: value.pending,
@@ -67,7 +67,7 @@ impl Table for Dedupes {
             .filter(|p| known_format(p.format))?;
         Some(DedupeRecord {
             fingerprint: plain.fingerprint.as_slice().try_into().ok()?,
-            answer: Secret::new(std::mem::take(&mut plain.answer)),
+            response: Secret::new(std::mem::take(&mut plain.answer)),
             expires: UnixMillis::new(plain.expires_ms),
             wrapped: plain.wrapped,
             pending: plain.pending,

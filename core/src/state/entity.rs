@@ -10,7 +10,7 @@ use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::{
-    meta, meta_entries,
+    decode_meta, meta_entries,
     table::{FORMAT, Table, known_format},
 };
 use crate::types::{AliasId, EntityId, Meta, PolicySet, UnixMillis};
@@ -107,8 +107,8 @@ impl Table for Entities {
                 id: AliasId::from_slice(&alias.id)?,
                 mount: alias.mount,
                 name: alias.name,
-                metadata: meta(alias.metadata)?,
-                custom_metadata: meta(alias.custom_metadata)?,
+                metadata: decode_meta(alias.metadata)?,
+                custom_metadata: decode_meta(alias.custom_metadata)?,
                 created: UnixMillis::new(alias.created_ms),
                 updated: UnixMillis::new(alias.updated_ms),
             })
@@ -118,7 +118,7 @@ impl Table for Entities {
             id: EntityId::from_slice(&plain.id)?,
             name: plain.name,
             disabled: plain.disabled,
-            metadata: meta(plain.metadata)?,
+            metadata: decode_meta(plain.metadata)?,
             policies: Some(policies).filter(|policies| !policies.is_root())?,
             aliases: plain
                 .aliases

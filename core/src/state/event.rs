@@ -35,7 +35,7 @@ pub enum EventKind {
 
 /// The subject of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum About {
+pub enum EventSubject {
     /// A lease.
     Lease(LeaseId),
     /// All leases under a prefix.
@@ -50,7 +50,7 @@ pub struct Event {
     /// The kind of change.
     pub kind: EventKind,
     /// The lease, prefix or token that changed.
-    pub about: About,
+    pub subject: EventSubject,
     /// Cluster time of the request or cleanup step that emitted the event.
     pub at: UnixMillis,
     /// The token that owns the lease, or the subject token itself. `None` for a prefix.
@@ -97,18 +97,20 @@ impl Event {
             expires_ms: self.expires.map(UnixMillis::get),
             about: None,
         };
-        event.about = Some(match &self.about {
-            About::Lease(id) => proto::event::About::Lease(proto::LeaseName {
+        event.about = Some(match &self.subject {
+            EventSubject::Lease(id) => proto::event::About::Lease(proto::LeaseName {
                 path: id.path().as_str().to_owned(),
                 suffix: id.suffix().to_owned(),
             }),
-            About::Prefix(path) => proto::event::About::Prefix(path.as_str().to_owned()),
-            About::Token(accessor) => proto::event::About::Token(accessor.as_str().to_owned()),
+            EventSubject::Prefix(path) => proto::event::About::Prefix(path.as_str().to_owned()),
+            EventSubject::Token(accessor) => {
+                proto::event::About::Token(accessor.as_str().to_owned())
+            }
         });
         event
     }
 
-    fn of_proto(event: proto::Event) -> Option<Self> {
+    fn from_proto(event: proto::Event) -> Option<Self> {
         let kind = match event.kind {
             GRANTED => EventKind::Granted,
             RENEWED => EventKind::Renewed,
@@ -116,12 +118,14 @@ impl Event {
             REVOKED => EventKind::Revoked,
             _ => return None,
         };
-        let about = match event.about? {
-            proto::event::About::Lease(name) => {
-                About::Lease(LeaseId::of(Path::parse(&name.path).ok()?, &name.suffix).ok()?)
+        let subject = match event.about? {
+            proto::event::About::Lease(name) => EventSubject::Lease(
+                LeaseId::from_parts(Path::parse(&name.path).ok()?, &name.suffix).ok()?,
+            ),
+            proto::event::About::Prefix(path) => EventSubject::Prefix(Path::parse(&path).ok()?),
+            proto::event::About::Token(accessor) => {
+                EventSubject::Token(Accessor::parse(&accessor)?)
             }
-            proto::event::About::Prefix(path) => About::Prefix(Path::parse(&path).ok()?),
-            proto::event::About::Token(accessor) => About::Token(Accessor::parse(&accessor)?),
         };
         let token = match event.token_hash {
             Some(hash) => Some(TokenHash::from_slice(&hash)?),
@@ -133,7 +137,7 @@ impl Event {
         };
         Some(Self {
             kind,
-            about,
+            subject,
             at: UnixMillis::new(event.at_ms),
             token,
             owner,
@@ -170,6 +174,6 @@ impl Table for Events {
         let plain = proto::Events::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
-        plain.events.into_iter().map(Event::of_proto).collect()
+        plain.events.into_iter().map(Event::from_proto).collect()
     }
 }

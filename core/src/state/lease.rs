@@ -67,7 +67,7 @@ impl LeaseRecord {
     }
 
     /// Returns the source path that the lease is indexed under, if its owner is a batch token.
-    pub fn made_at(&self, barrier: &Barrier) -> Option<NameChain> {
+    pub fn batch_source_path(&self, barrier: &Barrier) -> Option<NameChain> {
         let batch = self.batch.as_ref()?;
         Some(barrier.name_chain(batch.path.split('/')))
     }
@@ -136,7 +136,7 @@ impl Table for Leases {
             .ok()
             .filter(|p| known_format(p.format))?;
         Some(LeaseRecord {
-            id: LeaseId::of(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
+            id: LeaseId::from_parts(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
             payload: Secret::new(std::mem::take(&mut plain.payload)),
             token: TokenHash::from_slice(&plain.token_hash)?,
             created: UnixMillis::new(plain.created_ms),
@@ -151,24 +151,24 @@ impl Table for Leases {
             batch: match plain.batch.take() {
                 None => None,
                 Some(mut batch) => Some(BatchOwner {
-                    parent: parent(batch.parent.as_deref())?,
+                    parent: decode_parent(batch.parent.as_deref())?,
                     path: std::mem::take(&mut batch.path),
                     display_name: DisplayName::from_record(std::mem::take(&mut batch.display_name)),
                     expires: UnixMillis::new(batch.expires_ms),
                     created_revision: batch.created_revision,
-                    role: super::role(batch.role.as_deref())?,
+                    role: super::decode_role(batch.role.as_deref())?,
                 }),
             },
             credential: match plain.credential.take() {
                 None => None,
-                Some(credential) => Some(LeasedCredential::of(&credential)?),
+                Some(credential) => Some(LeasedCredential::from_proto(&credential)?),
             },
         })
     }
 }
 
 /// Decodes an optional parent hash. The outer `None` means that it is malformed.
-pub(crate) fn parent(bytes: Option<&[u8]>) -> Option<Option<TokenHash>> {
+pub(crate) fn decode_parent(bytes: Option<&[u8]>) -> Option<Option<TokenHash>> {
     match bytes {
         None => Some(None),
         Some(bytes) => TokenHash::from_slice(bytes).map(Some),

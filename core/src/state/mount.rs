@@ -52,7 +52,7 @@ pub struct MountRecord {
     /// last external credential is revoked.
     pub closing: bool,
     /// The fields that audit records show without hashing.
-    pub audit: AuditedInClear,
+    pub audit: AuditNonHmacKeys,
     /// Settings that are only stored and returned.
     pub attributes: MountAttributes,
 }
@@ -110,7 +110,7 @@ impl MountAttributes {
 
 /// Names of a mount's request and response fields whose values are not hashed in audit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AuditedInClear {
+pub struct AuditNonHmacKeys {
     /// Request field names.
     pub request: Vec<String>,
     /// Response field names.
@@ -226,7 +226,7 @@ impl Table for Mounts {
                 options,
                 token_type: match mount.token_type {
                     0 => RoleTokenType::default(),
-                    number => RoleTokenType::of(number)?,
+                    number => RoleTokenType::from_number(number)?,
                 },
                 moved_from: match mount.moved_from.as_str() {
                     "" => None,
@@ -241,7 +241,7 @@ impl Table for Mounts {
                         counter_reset: ttl(lockout.counter_reset_s)?,
                     }),
                 },
-                audit: AuditedInClear {
+                audit: AuditNonHmacKeys {
                     request: mount.audit_request_keys,
                     response: mount.audit_response_keys,
                 },

@@ -23,7 +23,7 @@ impl RowCounts {
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub fn of<T: Table>(view: &View<'_>) -> Result<u64, ReadError> {
+    pub fn for_table<T: Table>(view: &View<'_>) -> Result<u64, ReadError> {
         Ok(view.get::<Self>(&T::ID)?.map_or(0, |row| row.value))
     }
 }

@@ -32,7 +32,7 @@ pub struct ShareDigests {
 
 impl ShareDigests {
     /// Computes the digests of these shares with a new salt.
-    pub fn of(shares: &[Share], random: &mut dyn Random) -> Self {
+    pub fn from_shares(shares: &[Share], random: &mut dyn Random) -> Self {
         let salt = array(random);
         let mut digests: Vec<_> = shares.iter().map(|share| digest(&salt, share)).collect();
         // Sort, so that the order does not reveal which holder has which share.
@@ -41,7 +41,7 @@ impl ShareDigests {
     }
 
     /// Returns whether `share` is one of the shares, in constant time.
-    pub fn has(&self, share: &Share) -> bool {
+    pub fn contains(&self, share: &Share) -> bool {
         let given = digest(&self.salt, share);
         let found = self.digests.iter().fold(Choice::from(0), |found, known| {
             found | known.as_slice().ct_eq(&given)
@@ -109,18 +109,22 @@ mod tests {
     use crate::{testing::TestRandom, types::Secret};
 
     #[test]
-    fn only_the_shares_are_known() {
+    fn only_the_original_shares_match() {
         let mut random = TestRandom::new(1);
         let shares = crate::barrier::shamir::split(&[7; 32], 5, 3, &mut random).unwrap();
-        let digests = ShareDigests::of(&shares, &mut random);
-        assert!(shares.iter().all(|share| digests.has(share)));
+        let digests = ShareDigests::from_shares(&shares, &mut random);
+        assert!(shares.iter().all(|share| digests.contains(share)));
         for share in &shares {
             let mut other = share.expose().clone();
             other[5] ^= 1;
-            assert!(!digests.has(&Secret::new(other)));
+            assert!(!digests.contains(&Secret::new(other)));
         }
-        assert!(!digests.has(&Secret::new(Vec::new())));
-        assert_ne!(digests, ShareDigests::of(&shares, &mut random), "salted");
+        assert!(!digests.contains(&Secret::new(Vec::new())));
+        assert_ne!(
+            digests,
+            ShareDigests::from_shares(&shares, &mut random),
+            "salted"
+        );
         assert_eq!(ShareDigests::from_bytes(&digests.to_bytes()), Some(digests));
     }
 }

@@ -10,7 +10,7 @@ use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
-use crate::token::Shares;
+use crate::token::ShareKind;
 
 /// The table of key share backups.
 pub enum SharesBackups {}
@@ -37,20 +37,20 @@ impl Table for SharesBackups {
     const ID: u8 = 59;
     const NAME: &'static str = "shares_backup";
     const SEALED: bool = true;
-    type Key = Shares;
+    type Key = ShareKind;
     type Value = SharesBackup;
 
-    fn write_key(of: &Shares, out: &mut Vec<u8>) {
-        out.push(match of {
-            Shares::Root => 1,
-            Shares::Recovery => 2,
+    fn write_key(kind: &ShareKind, out: &mut Vec<u8>) {
+        out.push(match kind {
+            ShareKind::Root => 1,
+            ShareKind::Recovery => 2,
         });
     }
 
-    fn read_key(bytes: &[u8]) -> Option<Shares> {
+    fn read_key(bytes: &[u8]) -> Option<ShareKind> {
         match bytes {
-            [1] => Some(Shares::Root),
-            [2] => Some(Shares::Recovery),
+            [1] => Some(ShareKind::Root),
+            [2] => Some(ShareKind::Recovery),
             _ => None,
         }
     }

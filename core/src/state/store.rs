@@ -8,7 +8,7 @@ use crate::cluster_version::ClusterVersion;
 
 /// A raw stored record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stored {
+pub struct StoredRecord {
     /// The value, which is encrypted for most tables.
     pub value: Bytes,
     /// Revision of the transaction that created the record.
@@ -22,7 +22,7 @@ pub struct Stored {
 pub enum StoreError {
     /// A snapshot replaced the pinned state. Retry the read on the new state.
     #[error("the state was replaced by a snapshot during the read")]
-    Ended,
+    Replaced,
     /// A disk error or corrupt data.
     #[error("failed to read the state")]
     Failed(#[source] Box<dyn Error + Send + Sync>),
@@ -31,7 +31,7 @@ pub enum StoreError {
 /// A pinned state of the replicated store: all reads see the same revision.
 pub trait Store: Send + Sync {
     /// Returns the record at `key`, if any.
-    fn get(&self, key: &[u8]) -> Result<Option<Stored>, StoreError>;
+    fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError>;
 
     /// Returns the revision that last wrote a record. Implementations should not copy the value.
     fn mod_revision(&self, key: &[u8]) -> Result<Option<u64>, StoreError> {
@@ -45,7 +45,7 @@ pub trait Store: Send + Sync {
         start: &[u8],
         end: &[u8],
         limit: usize,
-    ) -> Result<Vec<(Bytes, Stored)>, StoreError>;
+    ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError>;
 
     /// Returns the revision of this state.
     fn revision(&self) -> u64;

@@ -53,7 +53,7 @@ pub fn key_of<T: Table>(key: &T::Key) -> Bytes {
 }
 
 /// Returns the associated data that binds a value's ciphertext to its location.
-pub(super) fn place_of<T: Table>(key: &[u8]) -> &[u8] {
+pub(super) fn associated_data<T: Table>(key: &[u8]) -> &[u8] {
     if T::AT_REVISION {
         key.get(..2).unwrap_or(key)
     } else {
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_prefix_is_tight() {
+    fn prefix_range_end_is_tight() {
         assert_eq!(after_prefix(&[2, 16]), [2, 17]);
         assert_eq!(after_prefix(&[2, 16, 255, 255]), [2, 17]);
         assert_eq!(after_prefix(&[2, 255]), [3]);

@@ -22,7 +22,7 @@ use crate::{
     },
     random::Random,
     testing::{MemoryStore, TestRandom},
-    token::Shares,
+    token::ShareKind,
     types::{
         Accessor, Cidrs, DisplayName, EntityId, Expiry, LeaseId, Meta, MountId, Path, PolicyName,
         PolicySet, RoleName, Secret, Ttl, UnixMillis, limits::TTL_SECONDS_MAX,
@@ -71,7 +71,7 @@ fn round_trip<T: Table>(key: &T::Key, value: &T::Value) -> Row<T> {
     view.get::<T>(key).unwrap().unwrap()
 }
 
-fn same<T>(key: &T::Key, value: &T::Value)
+fn assert_round_trip<T>(key: &T::Key, value: &T::Value)
 where
     T: Table,
     T::Value: PartialEq + Debug,
@@ -192,19 +192,19 @@ proptest! {
 
     #[test]
     fn tokens(hash in token_hash(), record in token_record()) {
-        same::<Tokens>(&hash, &record);
+        assert_round_trip::<Tokens>(&hash, &record);
     }
 
     #[test]
     fn accessors(bytes: [u8; 32], token in token_hash(), seed: u64) {
         let key = AccessorHash::from_slice(&bytes).unwrap();
         let accessor = Accessor::issue(&mut TestRandom::new(seed));
-        same::<Accessors>(&key, &AccessorRecord { accessor, token });
+        assert_round_trip::<Accessors>(&key, &AccessorRecord { accessor, token });
     }
 
     #[test]
     fn token_children(parent in token_hash(), child in token_hash()) {
-        same::<TokenChildren>(&(parent, child), &());
+        assert_round_trip::<TokenChildren>(&(parent, child), &());
         let (start, end) = range_of::<TokenChildren>(parent.as_bytes());
         let raw = key_of::<TokenChildren>(&(parent, child));
         prop_assert!(start <= raw && raw < end);
@@ -212,8 +212,8 @@ proptest! {
 
     #[test]
     fn tombstones_and_markers(hash in token_hash(), at in millis()) {
-        same::<Tombstones>(&hash, &at);
-        same::<OrphanMarkers>(&hash, &at);
+        assert_round_trip::<Tombstones>(&hash, &at);
+        assert_round_trip::<OrphanMarkers>(&hash, &at);
     }
 
     #[test]
@@ -224,7 +224,7 @@ proptest! {
             _ => DueKind::Lease(lease),
         };
         let due = Due { at, kind };
-        same::<TimeIndex>(&due, &());
+        assert_round_trip::<TimeIndex>(&due, &());
         // A row is due from exactly its expiry time.
         let raw = key_of::<TimeIndex>(&due);
         let within = |cursor: &DueCursor, now| {
@@ -284,13 +284,13 @@ proptest! {
 
     #[test]
     fn leases(key in name_chain(), record in lease_record(), token in token_hash(), at in millis()) {
-        same::<Leases>(&key, &record);
-        same::<LeasesByToken>(&(token, key.clone()), &());
-        same::<PrefixTombstones>(&key, &at);
-        same::<CleanupQueue>(&CleanupTask::Path(key.clone()), &());
-        same::<CleanupQueue>(&CleanupTask::Cubbyhole(token), &());
-        same::<BatchLeases>(&(key.clone(), key.clone()), &());
-        same::<BatchLeases>(&(NameChain::default(), key.clone()), &());
+        assert_round_trip::<Leases>(&key, &record);
+        assert_round_trip::<LeasesByToken>(&(token, key.clone()), &());
+        assert_round_trip::<PrefixTombstones>(&key, &at);
+        assert_round_trip::<CleanupQueue>(&CleanupTask::Path(key.clone()), &());
+        assert_round_trip::<CleanupQueue>(&CleanupTask::Cubbyhole(token), &());
+        assert_round_trip::<BatchLeases>(&(key.clone(), key.clone()), &());
+        assert_round_trip::<BatchLeases>(&(NameChain::default(), key.clone()), &());
         let (start, end) = range_of::<LeasesByToken>(token.as_bytes());
         let raw = key_of::<LeasesByToken>(&(token, key));
         prop_assert!(start <= raw && raw < end);
@@ -300,19 +300,19 @@ proptest! {
     fn dedupes(
         bytes: [u8; 32],
         fingerprint: [u8; 32],
-        answer: Vec<u8>,
+        response: Vec<u8>,
         wrapped: bool,
         expires in millis()
     ) {
         let key = RequestHash::from_slice(&bytes).unwrap();
-        let answer = Secret::new(answer);
-        same::<Dedupes>(&key, &DedupeRecord { pending: wrapped, fingerprint, answer, wrapped, expires });
+        let response = Secret::new(response);
+        assert_round_trip::<Dedupes>(&key, &DedupeRecord { pending: wrapped, fingerprint, response, wrapped, expires });
     }
 
     #[test]
     fn seal_tables(shares: u8, threshold: u8, created in millis(), sealed: Vec<u8>, seed: u64) {
-        same::<SealConfigs>(&(), &SealConfig { shares, threshold, created });
-        same::<Keyrings>(&(), &Bytes::from(sealed));
+        assert_round_trip::<SealConfigs>(&(), &SealConfig { shares, threshold, created });
+        assert_round_trip::<Keyrings>(&(), &Bytes::from(sealed));
         let root = RootKey::generate(&mut TestRandom::new(seed));
         prop_assert!(round_trip::<RootKeys>(&(), &root).value == root);
         prop_assert!(round_trip::<RecoveryKeys>(&(), &root).value == root);
@@ -325,20 +325,20 @@ proptest! {
         age in prop::option::of(0..=TTL_SECONDS_MAX),
         nonce in ".*",
         shares in prop::collection::vec((".*", any::<Vec<u8>>()), 0..4),
-        of in prop::sample::select(vec![Shares::Root, Shares::Recovery]),
+        of in prop::sample::select(vec![ShareKind::Root, ShareKind::Recovery]),
     ) {
         let interval = age.map(|seconds| Ttl::from_seconds(seconds).unwrap());
-        same::<RotationConfigs>(&(), &RotationConfig { enabled, max_operations, interval });
+        assert_round_trip::<RotationConfigs>(&(), &RotationConfig { enabled, max_operations, interval });
         let shares = shares.into_iter();
         let shares = shares.map(|(fingerprint, message)| EncryptedShare { fingerprint, message });
-        same::<SharesBackups>(&of, &SharesBackup { nonce, shares: shares.collect() });
+        assert_round_trip::<SharesBackups>(&of, &SharesBackup { nonce, shares: shares.collect() });
     }
 
     #[test]
     fn run_versions(runs in prop::collection::vec((".*", millis()), 0..4)) {
         let runs = runs.into_iter();
         let runs = runs.map(|(version, first_active)| RunVersion { version, first_active });
-        same::<RunVersions>(&(), &runs.collect());
+        assert_round_trip::<RunVersions>(&(), &runs.collect());
     }
 
     #[test]
@@ -346,9 +346,9 @@ proptest! {
         term: u32, provider in ".*", key_id in ".*", sealed: Vec<u8>, copy: Vec<u8>
     ) {
         let shares = [Secret::new(sealed.clone())];
-        same::<ShareDigestSets>(&(), &ShareDigests::of(&shares, &mut TestRandom::new(1)));
-        same::<StoredRootKeys>(&(), &StoredRootKey { provider, key_id, sealed });
-        same::<RootKeysBefore>(&term, &Bytes::from(copy));
+        assert_round_trip::<ShareDigestSets>(&(), &ShareDigests::from_shares(&shares, &mut TestRandom::new(1)));
+        assert_round_trip::<StoredRootKeys>(&(), &StoredRootKey { provider, key_id, sealed });
+        assert_round_trip::<RootKeysBefore>(&term, &Bytes::from(copy));
     }
 
     #[test]
@@ -381,7 +381,7 @@ proptest! {
 
 /// A record with no expiry or with 0 uses must not become a non-expiring or unlimited token.
 #[test]
-fn missing_fields_are_corrupt_not_forever() {
+fn missing_expiry_or_zero_uses_is_corrupt() {
     use prost::Message;
     let record = tenure_proto::state::Token {
         format: 1,
@@ -416,7 +416,7 @@ fn missing_fields_are_corrupt_not_forever() {
 }
 
 #[test]
-fn a_value_moved_to_another_key_does_not_open() {
+fn value_moved_to_another_key_fails_to_decrypt() {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
     let mut random = TestRandom::new(3);
     let mut hash = || {
@@ -459,7 +459,7 @@ fn a_value_moved_to_another_key_does_not_open() {
 }
 
 #[test]
-fn a_view_notes_absences_and_ranges() {
+fn read_set_includes_absent_keys_and_ranges() {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
     let hash = |n: u8| TokenHash::from_slice(&[n; 32]).unwrap();
     let mut txn = Txn::default();
@@ -475,7 +475,7 @@ fn a_view_notes_absences_and_ranges() {
     let range = || range_of::<TokenChildren>(hash(9).as_bytes());
     assert_eq!(view.scan::<TokenChildren>(range(), 2).unwrap().len(), 2);
     assert_eq!(view.scan::<TokenChildren>(range(), 10).unwrap().len(), 3);
-    view.note::<Tombstones>(&hash(4));
+    view.depend_on::<Tombstones>(&hash(4));
     let reads = view.into_reads();
     assert_eq!(reads.revision, 1);
     assert!(reads.keys.contains(&key_of::<Tokens>(&hash(1))));
@@ -512,7 +512,7 @@ fn only_plain_tables_are_read_without_a_barrier() {
 
 /// No stored key or value contains identifying data in plaintext.
 #[test]
-fn no_canary_is_stored_in_clear() {
+fn no_canary_is_stored_in_plaintext() {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
     let mut random = TestRandom::new(8);
     let accessor = Accessor::issue(&mut random);
@@ -592,7 +592,7 @@ fn no_canary_is_stored_in_clear() {
 
 /// Every later version must be able to read stored data, so these bytes must never change.
 #[test]
-fn the_bytes_on_disk_are_frozen() {
+fn stored_encoding_is_stable() {
     let hash = |byte| TokenHash::from_slice(&[byte; 32]).unwrap();
     let record = TokenRecord {
         accessor: Accessor::parse("ABCDEFGHIJKLMNOPQRSTUVWX"),
@@ -619,7 +619,7 @@ fn the_bytes_on_disk_are_frozen() {
         hex::encode(Tokens::encode(&record)),
         "080112184142434445464748494a4b4c4d4e4f5051525354555657581a2001010101010101010101010101010101010101010101010101010101010101012201612201622a01703207746f6b656e2d6e3a060a016b120176400248035202100458056006680770017808"
     );
-    let of_login = TokenRecord {
+    let with_login = TokenRecord {
         entity: EntityId::from_slice(&[2; 16]),
         login: Some(LoginRecord {
             mount: MountId::from_slice(&[3; 16]).unwrap(),
@@ -628,13 +628,13 @@ fn the_bytes_on_disk_are_frozen() {
         }),
         ..record.clone()
     };
-    let (of_login, record) = (Tokens::encode(&of_login), Tokens::encode(&record));
+    let (with_login, record) = (Tokens::encode(&with_login), Tokens::encode(&record));
     let expected = format!(
         "ba0110{}c201180a10{}1201611a0104",
         "02".repeat(16),
         "03".repeat(16)
     );
-    assert_eq!(hex::encode(&of_login[record.len()..]), expected);
+    assert_eq!(hex::encode(&with_login[record.len()..]), expected);
     let due = Due {
         at: UnixMillis::new(0x0102),
         kind: DueKind::Token(hash(9)),
@@ -671,7 +671,7 @@ fn the_bytes_on_disk_are_frozen() {
         "080112067374617469631a016b22020102"
     );
     assert_eq!(hex::encode(key_of::<ShareDigestSets>(&())), "0206");
-    let digests = ShareDigests::of(&[Secret::new(vec![7; 33])], &mut Sevens);
+    let digests = ShareDigests::from_shares(&[Secret::new(vec![7; 33])], &mut Sevens);
     assert_eq!(
         hex::encode(ShareDigestSets::encode(&digests)),
         format!("08011220{}1a20{}", "07".repeat(32), DIGEST_OF_SEVENS)
@@ -701,8 +701,8 @@ fn the_bytes_on_disk_are_frozen() {
         hex::encode(RunVersions::encode(&vec![run])),
         "080112050a01761005"
     );
-    let of = [Shares::Root, Shares::Recovery];
-    let keys = of.map(|of| hex::encode(key_of::<SharesBackups>(&of)));
+    let kinds = [ShareKind::Root, ShareKind::Recovery];
+    let keys = kinds.map(|kinds| hex::encode(key_of::<SharesBackups>(&kinds)));
     assert_eq!(keys, ["023b01", "023b02"]);
     let backup = SharesBackup {
         nonce: "n".into(),
@@ -718,7 +718,7 @@ fn the_bytes_on_disk_are_frozen() {
 
     let chain = NameChain::from_slice(&[[7; 16], [8; 16]].concat()).unwrap();
     let lease = LeaseRecord {
-        id: LeaseId::of(Path::parse("a/b").unwrap(), "ABCDEFGHIJKLMNOPQRSTUVWX").unwrap(),
+        id: LeaseId::from_parts(Path::parse("a/b").unwrap(), "ABCDEFGHIJKLMNOPQRSTUVWX").unwrap(),
         payload: Secret::new(vec![1, 2]),
         token: hash(3),
         created: UnixMillis::new(4),

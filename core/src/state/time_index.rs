@@ -68,9 +68,9 @@ impl DueCursor {
 
     /// Moves back, if necessary, to before all rows that expire at `at`.
     pub fn rewind(&mut self, at: UnixMillis) {
-        let place = Self::at(at);
-        if place.0 < self.0 {
-            *self = place;
+        let position = Self::at(at);
+        if position.0 < self.0 {
+            *self = position;
         }
     }
 }

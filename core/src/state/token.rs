@@ -133,7 +133,7 @@ impl Table for Tokens {
             last_renewal_ms: value.last_renewal.map(UnixMillis::get),
             last_increment_s: value.last_increment.map(Ttl::as_seconds),
             role: value.role.as_ref().map(|role| role.as_str().to_owned()),
-            bound_cidrs: value.bound_cidrs.texts().collect(),
+            bound_cidrs: value.bound_cidrs.to_strings().collect(),
             entity: value.entity.map(|id| id.as_bytes().to_vec()),
             login: value.login.as_ref().map(login),
         };
@@ -155,7 +155,7 @@ impl Table for Tokens {
             policies: PolicySet::parse(plain.policies.iter().map(String::as_str)).ok()?,
             path: plain.path,
             display_name: DisplayName::from_record(plain.display_name),
-            meta: meta(plain.meta)?,
+            meta: decode_meta(plain.meta)?,
             // A record that says 0 is corrupt: it must become neither "none" nor "unlimited".
             uses_left: plain.uses_left.map(NonZeroU32::try_from).transpose().ok()?,
             created: UnixMillis::new(plain.created_ms),
@@ -169,9 +169,9 @@ impl Table for Tokens {
             renewable: plain.renewable,
             last_renewal: plain.last_renewal_ms.map(UnixMillis::new),
             last_increment: ttl(plain.last_increment_s)?,
-            role: role(plain.role.as_deref())?,
+            role: decode_role(plain.role.as_deref())?,
             bound_cidrs: Cidrs::parse(plain.bound_cidrs.iter().map(String::as_str)).ok()?,
-            entity: entity(plain.entity.as_deref())?,
+            entity: decode_entity(plain.entity.as_deref())?,
             login: match plain.login {
                 None => None,
                 Some(mut login) => Some(LoginRecord {
@@ -185,7 +185,7 @@ impl Table for Tokens {
 }
 
 /// Decodes an optional entity ID. The outer `None` means that it is malformed.
-pub(crate) fn entity(bytes: Option<&[u8]>) -> Option<Option<EntityId>> {
+pub(crate) fn decode_entity(bytes: Option<&[u8]>) -> Option<Option<EntityId>> {
     match bytes {
         None => Some(None),
         Some(bytes) => EntityId::from_slice(bytes).map(Some),
@@ -202,11 +202,11 @@ pub(crate) fn meta_entries(meta: &Meta) -> Vec<proto::MetaEntry> {
 }
 
 /// Decodes stored metadata.
-pub(crate) fn meta(entries: Vec<proto::MetaEntry>) -> Option<Meta> {
+pub(crate) fn decode_meta(entries: Vec<proto::MetaEntry>) -> Option<Meta> {
     Meta::new(entries.into_iter().map(|entry| (entry.key, entry.value))).ok()
 }
 
 /// Decodes an optional role name. The outer `None` means that it is malformed.
-pub(crate) fn role(text: Option<&str>) -> Option<Option<RoleName>> {
+pub(crate) fn decode_role(text: Option<&str>) -> Option<Option<RoleName>> {
     text.map(RoleName::parse).transpose().ok()
 }

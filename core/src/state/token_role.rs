@@ -43,7 +43,7 @@ impl RoleTokenType {
         }
     }
 
-    pub(super) fn of(number: u32) -> Option<Self> {
+    pub(super) fn from_number(number: u32) -> Option<Self> {
         match number {
             1 => Some(Self::Service),
             2 => Some(Self::Batch),
@@ -140,7 +140,7 @@ impl Table for TokenRoles {
             period_s: value.period.map(Ttl::as_seconds),
             explicit_max_ttl_s: value.explicit_max_ttl.map(Ttl::as_seconds),
             num_uses: value.num_uses.map(NonZeroU32::get),
-            bound_cidrs: value.bound_cidrs.texts().collect(),
+            bound_cidrs: value.bound_cidrs.to_strings().collect(),
             token_type: value.token_type.number(),
             no_default_policy: value.no_default_policy,
         };
@@ -164,12 +164,12 @@ impl Table for TokenRoles {
             disallowed_globs: names(&plain.disallowed_policies_glob)?,
             orphan: plain.orphan,
             renewable: plain.renewable,
-            path_suffix: super::role(plain.path_suffix.as_deref())?,
+            path_suffix: super::decode_role(plain.path_suffix.as_deref())?,
             period: ttl(plain.period_s)?,
             explicit_max_ttl: ttl(plain.explicit_max_ttl_s)?,
             num_uses: plain.num_uses.map(NonZeroU32::try_from).transpose().ok()?,
             bound_cidrs: Cidrs::parse(plain.bound_cidrs.iter().map(String::as_str)).ok()?,
-            token_type: RoleTokenType::of(plain.token_type)?,
+            token_type: RoleTokenType::from_number(plain.token_type)?,
             no_default_policy: plain.no_default_policy,
         })
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{About, Event, EventKind, Events, Row, TAG, Table, key_of};
+use super::{Event, EventKind, EventSubject, Events, Row, TAG, Table, key_of};
 use crate::{
     barrier::{Barrier, BarrierError},
     quota::Tally,
@@ -120,7 +120,7 @@ impl Txn {
     }
 
     /// Creates a row without a value in an unencrypted table.
-    pub fn mark<T: Table<Value = ()>>(&mut self, key: &T::Key) {
+    pub fn insert_key<T: Table<Value = ()>>(&mut self, key: &T::Key) {
         const { assert!(!T::SEALED, "key-only rows require an unencrypted table") };
         self.ops.push(Op::Put {
             key: key_of::<T>(key),
@@ -140,7 +140,7 @@ impl Txn {
     }
 
     /// Emits an event to watchers when this transaction commits.
-    pub fn tell(&mut self, event: Event) {
+    pub fn emit(&mut self, event: Event) {
         self.events.push(event);
     }
 
@@ -158,18 +158,20 @@ impl Txn {
         if self.events.is_empty() {
             return Ok(());
         }
-        let place = [TAG, Events::ID];
+        let table_prefix = [TAG, Events::ID];
         let mut events = std::mem::take(&mut self.events);
         // One transaction can both expire a lease and revoke it with its token. Report it once.
-        let mut ended = BTreeSet::new();
-        events.retain(|event| match (&event.about, event.kind) {
-            (About::Lease(id), EventKind::Expired | EventKind::Revoked) => ended.insert(id.text()),
+        let mut terminated = BTreeSet::new();
+        events.retain(|event| match (&event.subject, event.kind) {
+            (EventSubject::Lease(id), EventKind::Expired | EventKind::Revoked) => {
+                terminated.insert(id.text())
+            }
             _ => true,
         });
         let plain = Events::encode(&events);
         self.ops.push(Op::PutAtRevision {
-            prefix: Bytes::copy_from_slice(&place),
-            value: barrier.seal(&place, &plain, random)?.into(),
+            prefix: Bytes::copy_from_slice(&table_prefix),
+            value: barrier.seal(&table_prefix, &plain, random)?.into(),
         });
         Ok(())
     }

@@ -6,8 +6,8 @@ use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 
 use super::{
-    Row, Store, StoreError, Stored, Table, key_of,
-    table::{place_of, strip},
+    Row, Store, StoreError, StoredRecord, Table, key_of,
+    table::{associated_data, strip},
 };
 use crate::barrier::{Barrier, BarrierError};
 
@@ -37,7 +37,7 @@ pub enum ReadError {
 
 /// The keys and key ranges that a view has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reads {
+pub struct ViewReadSet {
     /// The view's revision.
     pub revision: u64,
     /// Single keys.
@@ -48,9 +48,9 @@ pub struct Reads {
 
 /// The unique identity of a view.
 #[derive(Clone, Debug)]
-pub struct ViewMark(Arc<()>);
+pub struct ViewId(Arc<()>);
 
-impl PartialEq for ViewMark {
+impl PartialEq for ViewId {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -60,34 +60,34 @@ impl PartialEq for ViewMark {
 pub struct View<'a> {
     store: &'a dyn Store,
     barrier: &'a Barrier,
-    reads: RefCell<Reads>,
-    mark: ViewMark,
+    reads: RefCell<ViewReadSet>,
+    id: ViewId,
 }
 
 impl<'a> View<'a> {
     /// Creates a view of a pinned state.
     pub fn new(store: &'a dyn Store, barrier: &'a Barrier) -> Self {
-        let reads = Reads {
+        let reads = ViewReadSet {
             revision: store.revision(),
-            ..Reads::default()
+            ..ViewReadSet::default()
         };
         Self {
             store,
             barrier,
             reads: RefCell::new(reads),
-            mark: ViewMark(Arc::new(())),
+            id: ViewId(Arc::new(())),
         }
     }
 
     /// Returns a view of the same state with a separate, empty read set. Use it for reads that no
     /// write depends on.
-    pub fn again(&self) -> View<'a> {
+    pub fn fork(&self) -> View<'a> {
         View::new(self.store, self.barrier)
     }
 
     /// Returns this view's identity, which differs even between views of the same state.
-    pub fn mark(&self) -> &ViewMark {
-        &self.mark
+    pub fn id(&self) -> &ViewId {
+        &self.id
     }
 
     /// Returns the barrier, which writes must also use.
@@ -106,12 +106,12 @@ impl<'a> View<'a> {
     }
 
     /// Returns a copy of the current read set.
-    pub fn reads(&self) -> Reads {
+    pub fn reads(&self) -> ViewReadSet {
         self.reads.borrow().clone()
     }
 
     /// Consumes the view and returns its read set.
-    pub fn into_reads(self) -> Reads {
+    pub fn into_reads(self) -> ViewReadSet {
         self.reads.into_inner()
     }
 
@@ -127,7 +127,7 @@ impl<'a> View<'a> {
     }
 
     /// Reads one row without adding it to the read set. Use it where a stale value is harmless.
-    pub fn glance<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
+    pub fn peek_row<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
         let raw = key_of::<T>(key);
         let stored = self.store.get(&raw)?;
         stored
@@ -151,12 +151,12 @@ impl<'a> View<'a> {
     }
 
     /// Adds a row to the read set without reading it. Use it for data known from memory.
-    pub fn note<T: Table>(&self, key: &T::Key) {
+    pub fn depend_on<T: Table>(&self, key: &T::Key) {
         self.reads.borrow_mut().keys.insert(key_of::<T>(key));
     }
 
     /// Like [`Self::depend_on`], for a raw storage key.
-    pub(crate) fn note_key(&self, key: Bytes) {
+    pub(crate) fn depend_on_key(&self, key: Bytes) {
         self.reads.borrow_mut().keys.insert(key);
     }
 
@@ -210,7 +210,7 @@ impl<'a> View<'a> {
         limit: usize,
     ) -> Result<Vec<(T::Key, usize)>, ReadError> {
         let found = self.store.scan(&start, &end, limit)?;
-        let size = |(raw, stored): (Bytes, Stored)| {
+        let size = |(raw, stored): (Bytes, StoredRecord)| {
             let key = strip::<T>(&raw).and_then(T::read_key)?;
             Some((key, raw.len() + stored.value.len()))
         };
@@ -222,25 +222,25 @@ impl<'a> View<'a> {
 
     /// Returns the keys of the first `limit` rows from `start` (inclusive) to `end` (exclusive),
     /// each with its create revision. Decrypts nothing and does not add to the read set.
-    pub fn peek_ages<T: Table>(
+    pub fn peek_keys<T: Table>(
         &self,
         (start, end): (Bytes, Bytes),
         limit: usize,
     ) -> Result<Vec<(T::Key, u64)>, ReadError> {
         let found = self.store.scan(&start, &end, limit)?;
-        let age = |(raw, stored): (Bytes, Stored)| {
+        let key_and_revision = |(raw, stored): (Bytes, StoredRecord)| {
             let key = strip::<T>(&raw).and_then(T::read_key)?;
             Some((key, stored.create_revision))
         };
         found
             .into_iter()
-            .map(|row| age(row).ok_or(ReadError::Malformed { table: T::NAME }))
+            .map(|row| key_and_revision(row).ok_or(ReadError::Malformed { table: T::NAME }))
             .collect()
     }
 
-    fn rows<T: Table>(&self, found: Vec<(Bytes, Stored)>) -> Result<Vec<Row<T>>, ReadError> {
+    fn rows<T: Table>(&self, found: Vec<(Bytes, StoredRecord)>) -> Result<Vec<Row<T>>, ReadError> {
         let malformed = || ReadError::Malformed { table: T::NAME };
-        let row = |(raw, stored): (Bytes, Stored)| {
+        let row = |(raw, stored): (Bytes, StoredRecord)| {
             let key = strip::<T>(&raw)
                 .and_then(T::read_key)
                 .ok_or_else(malformed)?;
@@ -249,14 +249,19 @@ impl<'a> View<'a> {
         found.into_iter().map(row).collect()
     }
 
-    fn row<T: Table>(&self, key: T::Key, raw: &[u8], stored: &Stored) -> Result<Row<T>, ReadError> {
+    fn row<T: Table>(
+        &self,
+        key: T::Key,
+        raw: &[u8],
+        stored: &StoredRecord,
+    ) -> Result<Row<T>, ReadError> {
         let value = if T::SEALED {
-            let opened = self.barrier.open(place_of::<T>(raw), &stored.value);
-            let opened = opened.map_err(|source| ReadError::Barrier {
+            let decrypted = self.barrier.open(associated_data::<T>(raw), &stored.value);
+            let decrypted = decrypted.map_err(|source| ReadError::Barrier {
                 table: T::NAME,
                 source,
             })?;
-            T::decode(&opened)
+            T::decode(&decrypted)
         } else {
             T::decode(&stored.value)
         };

@@ -5,15 +5,15 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use super::{Caller, Context, Denial, Denied, Entry, TokenError};
+use super::{CallerToken, Context, Denial, MissingPrivilege, TokenEntry, TokenError};
 use crate::{
-    policy::{Acl, Operation, Parameters, Refusal, RequestParameters},
+    policy::{Acl, DenyReason, Operation, Parameters, RequestParameters},
     types::{Accessor, RoleName, TokenId, Ttl, TtlRequest},
 };
 
 /// The token that a request operates on.
 #[derive(Clone, Debug)]
-pub enum Target {
+pub enum TokenTarget {
     /// The caller's own token.
     Caller,
     /// The token with this ID.
@@ -22,7 +22,7 @@ pub enum Target {
     Accessor(Accessor),
 }
 
-impl Target {
+impl TokenTarget {
     fn path(
         &self,
         own: &'static str,
@@ -46,12 +46,12 @@ pub struct RequiredAccess<'a> {
     /// Whether `sudo` on the path is also required.
     pub root_protected: bool,
     /// A prefix. Any access under it also allows this action.
-    pub or_in: Option<&'a str>,
+    pub fallback_prefix: Option<&'a str>,
     /// An alternative path. The same operation there also allows this action, without `sudo`,
     /// unless `path` is explicitly denied.
-    pub or_at: Option<&'a str>,
+    pub fallback_path: Option<&'a str>,
     /// Whether any valid token is allowed. The result then depends on the token's permissions.
-    pub of_everybody: bool,
+    pub any_token: bool,
 }
 
 impl<'a> RequiredAccess<'a> {
@@ -61,24 +61,24 @@ impl<'a> RequiredAccess<'a> {
             operation,
             path: path.into(),
             root_protected: false,
-            or_in: None,
-            or_at: None,
-            of_everybody: false,
+            fallback_prefix: None,
+            fallback_path: None,
+            any_token: false,
         }
     }
 
     /// Also accepts the same operation on another path.
-    pub fn or_at(self, path: &'a str) -> Self {
+    pub fn with_fallback_path(self, path: &'a str) -> Self {
         Self {
-            or_at: Some(path),
+            fallback_path: Some(path),
             ..self
         }
     }
 
     /// Allows any valid token.
-    pub fn of_everybody(self) -> Self {
+    pub fn allow_any_token(self) -> Self {
         Self {
-            of_everybody: true,
+            any_token: true,
             ..self
         }
     }
@@ -115,7 +115,7 @@ pub enum CreatePath {
 }
 
 impl CreatePath {
-    pub(super) fn text(&self) -> Cow<'static, str> {
+    pub(super) fn policy_path(&self) -> Cow<'static, str> {
         match self {
             Self::Child => "auth/token/create".into(),
             Self::Orphan => "auth/token/create-orphan".into(),
@@ -125,13 +125,13 @@ impl CreatePath {
 }
 
 /// Look up a token.
-pub struct Lookup(pub Target);
+pub struct Lookup(pub TokenTarget);
 /// Renew a token by this increment.
-pub struct Renew(pub Target, pub TtlRequest);
+pub struct Renew(pub TokenTarget, pub TtlRequest);
 /// Revoke a token and all its descendants.
-pub struct Revoke(pub Target);
+pub struct Revoke(pub TokenTarget);
 /// Revoke a token and make its children orphans.
-pub struct RevokeOrphan(pub Target);
+pub struct RevokeOrphan(pub TokenTarget);
 /// List all tokens.
 pub struct ListTokens;
 
@@ -149,7 +149,7 @@ pub enum Administer {
     /// Read the autopilot state, which includes member health.
     ShowHealth,
     /// Read the autopilot configuration.
-    ShowWatch,
+    ShowAutopilotConfig,
     /// List the version history.
     ListVersions,
     /// Read the cluster version.
@@ -177,14 +177,14 @@ pub enum Administer {
     /// Read the automatic key rotation settings.
     ShowRotationConfig,
     /// Perform one step of a rekey of these shares.
-    Rekey(Shares, Step),
+    Rekey(ShareKind, QuorumStep),
     /// Perform one step of generating a root token from a quorum of shares.
-    GenerateRoot(Step),
+    GenerateRoot(QuorumStep),
 }
 
 /// The kinds of key shares that can be rekeyed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shares {
+pub enum ShareKind {
     /// Shares of the root key.
     Root,
     /// Shares of the recovery key, used with auto-unseal.
@@ -193,7 +193,7 @@ pub enum Shares {
 
 /// A step of an operation that needs a quorum of key shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum QuorumStep {
     /// Read the progress.
     Show,
     /// Start an attempt.
@@ -203,23 +203,23 @@ pub enum Step {
     /// Cancel the attempt.
     Cancel,
     /// Read the progress of verifying the new shares.
-    ShowProof,
+    ShowVerification,
     /// Submit a new share for verification.
-    Prove,
+    Verify,
     /// Restart verification.
-    ResetProof,
+    ResetVerification,
     /// Read the backup of encrypted shares.
     ShowBackup,
     /// Delete the backup.
     DeleteBackup,
 }
 
-impl Step {
-    fn ask(self, path: &'static str) -> RequiredAccess<'static> {
+impl QuorumStep {
+    fn required_access(self, path: &'static str) -> RequiredAccess<'static> {
         let operation = match self {
-            Self::Show | Self::ShowProof | Self::ShowBackup => Operation::Read,
-            Self::Start | Self::Update | Self::Prove => Operation::Update,
-            Self::Cancel | Self::ResetProof | Self::DeleteBackup => Operation::Delete,
+            Self::Show | Self::ShowVerification | Self::ShowBackup => Operation::Read,
+            Self::Start | Self::Update | Self::Verify => Operation::Update,
+            Self::Cancel | Self::ResetVerification | Self::DeleteBackup => Operation::Delete,
         };
         RequiredAccess::new(operation, path).root_protected()
     }
@@ -227,7 +227,7 @@ impl Step {
 
 impl Action for Create {
     fn required_access(&self) -> RequiredAccess<'_> {
-        RequiredAccess::new(Operation::Update, self.0.text())
+        RequiredAccess::new(Operation::Update, self.0.policy_path())
     }
 }
 
@@ -239,8 +239,8 @@ impl Action for Lookup {
             "auth/token/lookup-accessor",
         );
         let operation = match self.0 {
-            Target::Caller => Operation::Read,
-            Target::Id(_) | Target::Accessor(_) => Operation::Update,
+            TokenTarget::Caller => Operation::Read,
+            TokenTarget::Id(_) | TokenTarget::Accessor(_) => Operation::Update,
         };
         RequiredAccess::new(operation, path)
     }
@@ -294,7 +294,7 @@ impl Action for Administer {
             Self::ShowHealth => {
                 RequiredAccess::new(Operation::Read, "sys/storage/raft/autopilot/state")
             }
-            Self::ShowWatch => {
+            Self::ShowAutopilotConfig => {
                 RequiredAccess::new(Operation::Read, "sys/storage/raft/autopilot/configuration")
             }
             Self::ListVersions => RequiredAccess::new(Operation::List, "sys/version-history"),
@@ -327,24 +327,32 @@ impl Action for Administer {
             Self::Rotate => RequiredAccess::new(Operation::Update, "sys/rotate").root_protected(),
             Self::ShowKeyStatus => RequiredAccess::new(Operation::Read, "sys/key-status"),
             Self::ShowRotationConfig => RequiredAccess::new(Operation::Read, "sys/rotate/config"),
-            Self::Rekey(shares, step) => step.ask(match (shares, step) {
-                (Shares::Root, Step::Update) => "sys/rotate/root/update",
-                (Shares::Recovery, Step::Update) => "sys/rotate/recovery/update",
-                (Shares::Root, Step::ShowProof | Step::Prove | Step::ResetProof) => {
-                    "sys/rotate/root/verify"
+            Self::Rekey(shares, step) => step.required_access(match (shares, step) {
+                (ShareKind::Root, QuorumStep::Update) => "sys/rotate/root/update",
+                (ShareKind::Recovery, QuorumStep::Update) => "sys/rotate/recovery/update",
+                (
+                    ShareKind::Root,
+                    QuorumStep::ShowVerification
+                    | QuorumStep::Verify
+                    | QuorumStep::ResetVerification,
+                ) => "sys/rotate/root/verify",
+                (
+                    ShareKind::Recovery,
+                    QuorumStep::ShowVerification
+                    | QuorumStep::Verify
+                    | QuorumStep::ResetVerification,
+                ) => "sys/rotate/recovery/verify",
+                (ShareKind::Root, QuorumStep::ShowBackup | QuorumStep::DeleteBackup) => {
+                    "sys/rotate/root/backup"
                 }
-                (Shares::Recovery, Step::ShowProof | Step::Prove | Step::ResetProof) => {
-                    "sys/rotate/recovery/verify"
-                }
-                (Shares::Root, Step::ShowBackup | Step::DeleteBackup) => "sys/rotate/root/backup",
-                (Shares::Recovery, Step::ShowBackup | Step::DeleteBackup) => {
+                (ShareKind::Recovery, QuorumStep::ShowBackup | QuorumStep::DeleteBackup) => {
                     "sys/rotate/recovery/backup"
                 }
-                (Shares::Root, _) => "sys/rotate/root/init",
-                (Shares::Recovery, _) => "sys/rotate/recovery/init",
+                (ShareKind::Root, _) => "sys/rotate/root/init",
+                (ShareKind::Recovery, _) => "sys/rotate/recovery/init",
             }),
-            Self::GenerateRoot(step) => step.ask(match step {
-                Step::Update => "sys/generate-root/update",
+            Self::GenerateRoot(step) => step.required_access(match step {
+                QuorumStep::Update => "sys/generate-root/update",
                 _ => "sys/generate-root/attempt",
             }),
         }
@@ -356,13 +364,13 @@ impl Action for Administer {
 pub struct Permit<'a, A> {
     pub(crate) context: Context<'a>,
     pub(crate) action: A,
-    pub(crate) caller: Caller,
+    pub(crate) caller: CallerToken,
     sudo: bool,
 }
 
 impl<'a, A> Permit<'a, A> {
     /// Returns the authorized caller.
-    pub fn caller(&self) -> &Caller {
+    pub fn caller(&self) -> &CallerToken {
         &self.caller
     }
 
@@ -382,11 +390,11 @@ impl<'a, A> Permit<'a, A> {
     }
 
     /// Fails unless the caller has `sudo`. `operation` completes the phrase "sudo is required to".
-    pub(super) fn require_sudo(&self, what: &'static str) -> Result<(), Denied> {
+    pub(super) fn require_sudo(&self, operation: &'static str) -> Result<(), MissingPrivilege> {
         if self.sudo {
             Ok(())
         } else {
-            Err(Denied::NoSudo(what))
+            Err(MissingPrivilege::NoSudo(operation))
         }
     }
 }
@@ -400,10 +408,10 @@ impl<'a, A> Permit<'a, A> {
 /// read.
 pub fn authorize<'a, A: Action>(
     context: Context<'a>,
-    caller: &Caller,
+    caller: &CallerToken,
     action: A,
 ) -> Result<Permit<'a, A>, TokenError> {
-    authorize_with(context, caller, action, context.sent)
+    authorize_with(context, caller, action, context.parameters)
 }
 
 /// Like [`authorize`], with explicit parameters, for requests whose parameters are known only after
@@ -413,19 +421,19 @@ pub fn authorize<'a, A: Action>(
 /// Same as [`authorize`].
 pub fn authorize_with<'a, A: Action>(
     context: Context<'a>,
-    caller: &Caller,
+    caller: &CallerToken,
     action: A,
-    sent: &dyn RequestParameters,
+    submitted: &dyn RequestParameters,
 ) -> Result<Permit<'a, A>, TokenError> {
-    let (caller, acl) = looked_up(context, caller)?;
-    let ask = action.required_access();
-    let sent = parameters(sent, &acl);
-    let (refusal, sudo) = judge(&acl, &ask, &sent, context.wrap_ttl);
-    if let Some(refusal) = refusal {
-        let denial = Denial::new(&acl, &ask, &sent, &caller, refusal, sudo);
+    let (caller, acl) = current_caller_and_acl(context, caller)?;
+    let access = action.required_access();
+    let submitted = constrained_parameters(submitted, &acl);
+    let (reason, sudo) = evaluate(&acl, &access, &submitted, context.wrap_ttl);
+    if let Some(reason) = reason {
+        let denial = Denial::new(&acl, &access, &submitted, &caller, reason, sudo);
         return Err(TokenError::NotGranted(Box::new(denial)));
     }
-    drop(ask);
+    drop(access);
     Ok(Permit {
         context,
         action,
@@ -440,15 +448,20 @@ pub fn authorize_with<'a, A: Action>(
 /// Fails if the token is no longer valid or the state cannot be read.
 pub fn allowed<A: Action>(
     context: Context<'_>,
-    caller: &Caller,
+    caller: &CallerToken,
     actions: impl IntoIterator<Item = A>,
 ) -> Result<Vec<bool>, TokenError> {
-    let (_, acl) = looked_up(context, caller)?;
-    let sent = parameters(context.sent, &acl);
+    let (_, acl) = current_caller_and_acl(context, caller)?;
+    let submitted = constrained_parameters(context.parameters, &acl);
     let is_allowed = |action: A| {
-        judge(&acl, &action.required_access(), &sent, context.wrap_ttl)
-            .0
-            .is_none()
+        evaluate(
+            &acl,
+            &action.required_access(),
+            &submitted,
+            context.wrap_ttl,
+        )
+        .0
+        .is_none()
     };
     Ok(actions.into_iter().map(is_allowed).collect())
 }
@@ -460,18 +473,18 @@ pub fn allowed<A: Action>(
 /// Fails if the state cannot be read.
 pub fn may_be_allowed<A: Action>(
     context: Context<'_>,
-    caller: &Caller,
+    caller: &CallerToken,
     actions: impl IntoIterator<Item = A>,
 ) -> Result<bool, TokenError> {
     let acl = caller.entry.acl(context)?;
     let is_possible = |action: A| {
-        let (refusal, _) = judge(
+        let (reason, _) = evaluate(
             &acl,
             &action.required_access(),
             &Parameters::default(),
             context.wrap_ttl,
         );
-        matches!(refusal, None | Some(Refusal::Parameters))
+        matches!(reason, None | Some(DenyReason::Parameters))
     };
     Ok(actions.into_iter().any(is_possible))
 }
@@ -479,56 +492,72 @@ pub fn may_be_allowed<A: Action>(
 /// Returns whether a valid token other than the caller's is allowed to perform an action.
 pub(crate) fn is_allowed<A: Action>(
     context: Context<'_>,
-    entry: &Entry,
+    entry: &TokenEntry,
     action: &A,
 ) -> Result<bool, TokenError> {
     let acl = entry.acl(context)?;
-    let sent = parameters(context.sent, &acl);
-    let (refusal, _) = judge(&acl, &action.required_access(), &sent, context.wrap_ttl);
-    Ok(refusal.is_none())
+    let submitted = constrained_parameters(context.parameters, &acl);
+    let (reason, _) = evaluate(
+        &acl,
+        &action.required_access(),
+        &submitted,
+        context.wrap_ttl,
+    );
+    Ok(reason.is_none())
 }
 
-fn looked_up(context: Context<'_>, caller: &Caller) -> Result<(Caller, Arc<Acl>), TokenError> {
-    let caller = caller.alive_in(context)?;
+fn current_caller_and_acl(
+    context: Context<'_>,
+    caller: &CallerToken,
+) -> Result<(CallerToken, Arc<Acl>), TokenError> {
+    let caller = caller.validate_in(context)?;
     let acl = caller.entry.acl(context)?;
     Ok((caller, acl))
 }
 
 /// Returns the request's parameters if the ACL has any parameter constraints. They always come from
 /// the request and never from the action, so every submitted field is checked even if it is unused.
-fn parameters<'a>(sent: &'a dyn RequestParameters, acl: &Acl) -> Parameters<'a> {
-    match acl.judges_parameters() {
-        true => sent.parameters(),
+fn constrained_parameters<'a>(submitted: &'a dyn RequestParameters, acl: &Acl) -> Parameters<'a> {
+    match acl.constrains_parameters() {
+        true => submitted.parameters(),
         false => Parameters::default(),
     }
 }
 
 /// Returns the reason for denial, if any, and whether the caller has `sudo` on the path.
-fn judge(
+fn evaluate(
     acl: &Acl,
-    ask: &RequiredAccess<'_>,
+    access: &RequiredAccess<'_>,
     parameters: &Parameters<'_>,
     wrap_ttl: Option<Ttl>,
-) -> (Option<Refusal>, bool) {
-    let decision = acl.decide(&ask.path, ask.operation, Some(parameters));
+) -> (Option<DenyReason>, bool) {
+    let decision = acl.decide(&access.path, access.operation, Some(parameters));
     let mut sudo = decision.sudo();
     let is_allowed_at = |path| {
-        let decided = acl.decide(path, ask.operation, Some(parameters));
+        let decided = acl.decide(path, access.operation, Some(parameters));
         let permit = decided.into_permit();
-        permit.is_ok_and(|permit| permit.wrapping().admit(wrap_ttl))
+        permit.is_ok_and(|permit| permit.wrapping().allows(wrap_ttl))
     };
-    let refusal = match decision.into_permit() {
+    let reason = match decision.into_permit() {
         // The request must satisfy the rule's wrapping requirement and its TTL limits.
-        Ok(decided) if !decided.wrapping().admit(wrap_ttl) => Some(Refusal::Wrapping),
-        Ok(_) if ask.root_protected && !sudo => Some(Refusal::Sudo),
+        Ok(decided) if !decided.wrapping().allows(wrap_ttl) => Some(DenyReason::Wrapping),
+        Ok(_) if access.root_protected && !sudo => Some(DenyReason::Sudo),
         Ok(_) => None,
-        Err(_) if ask.of_everybody => None,
-        Err(Refusal::NoRule | Refusal::Operation) if ask.or_at.is_some_and(is_allowed_at) => {
+        Err(_) if access.any_token => None,
+        Err(DenyReason::NoRule | DenyReason::Operation)
+            if access.fallback_path.is_some_and(is_allowed_at) =>
+        {
             sudo = false;
             None
         }
-        Err(_) if ask.or_in.is_some_and(|folder| acl.reaches(folder)) => None,
-        Err(refusal) => Some(refusal),
+        Err(_)
+            if access
+                .fallback_prefix
+                .is_some_and(|prefix| acl.allows_any_under(prefix)) =>
+        {
+            None
+        }
+        Err(reason) => Some(reason),
     };
-    (refusal, sudo)
+    (reason, sudo)
 }

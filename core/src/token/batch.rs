@@ -6,15 +6,18 @@ use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::{
-    Context, Entry, TokenError,
-    entry::{Supported, live},
-    path_revocation::path_killed,
+    Context, TokenEntry, TokenError,
+    entry::{ValidAncestry, find_by_hash},
+    path_revocation::is_revoked_by_path,
 };
 use crate::{
     barrier::{BATCH_OVERHEAD_BYTES, TokenHash},
     identity,
     random::Random,
-    state::{BatchOwner, TokenRecord, entity, meta, meta_entries, parent, role},
+    state::{
+        BatchOwner, TokenRecord, decode_entity, decode_meta, decode_parent, decode_role,
+        meta_entries,
+    },
     types::{
         BATCH_SEALED_BYTES_MAX, Cidrs, DisplayName, Expiry, PolicySet, TokenId, Ttl, UnixMillis,
     },
@@ -48,12 +51,12 @@ pub(super) fn seal(
     }
     let sealed = context.view.barrier().batch().seal(&plain, random);
     let sealed = sealed.ok_or(crate::barrier::BarrierError::Key)?;
-    TokenId::of_batch(&sealed).ok_or_else(too_large)
+    TokenId::from_batch(&sealed).ok_or_else(too_large)
 }
 
 /// Decrypts and validates a batch token. Returns `None` for malformed, forged, expired and revoked
 /// tokens alike.
-pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<Entry>, TokenError> {
+pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEntry>, TokenError> {
     // The length limit on token IDs also bounds the data to decrypt.
     let sealed = id.sealed_batch();
     let barrier = context.view.barrier();
@@ -63,20 +66,20 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<Entry>, 
     let Some((record, created)) = decode(&plain) else {
         return Ok(None);
     };
-    let entry = Entry {
+    let entry = TokenEntry {
         hash: barrier.token_hash(id),
         ancestors: record.ancestors.clone(),
-        entity: identity::of_token(context, record.entity)?,
+        entity: identity::read_optional(context, record.entity)?,
         record,
         created,
         parent: None,
     };
-    let supported = supported(context, &owner_of(&entry))?;
-    Ok(supported.map(|Supported { parent }| Entry { parent, ..entry }))
+    let ancestry = validate(context, &to_owner(&entry))?;
+    Ok(ancestry.map(|ValidAncestry { parent }| TokenEntry { parent, ..entry }))
 }
 
 /// Returns the details needed to validate a batch token without the token itself.
-pub(crate) fn owner_of(entry: &Entry) -> BatchOwner {
+pub(crate) fn to_owner(entry: &TokenEntry) -> BatchOwner {
     BatchOwner {
         parent: entry.ancestors.last().copied(),
         path: entry.record.path.clone(),
@@ -90,21 +93,23 @@ pub(crate) fn owner_of(entry: &Entry) -> BatchOwner {
 
 /// Returns whether a batch token is valid. Everything that the result depends on enters the read
 /// set.
-pub(crate) fn lives(context: Context<'_>, batch: &BatchOwner) -> Result<bool, TokenError> {
-    Ok(supported(context, batch)?.is_some())
+pub(crate) fn is_valid(context: Context<'_>, batch: &BatchOwner) -> Result<bool, TokenError> {
+    Ok(validate(context, batch)?.is_some())
 }
 
-fn supported(context: Context<'_>, batch: &BatchOwner) -> Result<Option<Supported>, TokenError> {
-    if batch.expires <= context.now || path_killed(context, &batch.path, batch.created_revision)? {
+fn validate(context: Context<'_>, batch: &BatchOwner) -> Result<Option<ValidAncestry>, TokenError> {
+    if batch.expires <= context.now
+        || is_revoked_by_path(context, &batch.path, batch.created_revision)?
+    {
         return Ok(None);
     }
     let Some(hash) = &batch.parent else {
-        return Ok(Some(Supported { parent: None }));
+        return Ok(Some(ValidAncestry { parent: None }));
     };
     // A parent newer than its child is a different token that reuses the same custom ID.
-    let parent = live(context, hash)?;
+    let parent = find_by_hash(context, hash)?;
     let parent = parent.filter(|parent| parent.created < batch.created_revision);
-    Ok(parent.map(|parent| Supported {
+    Ok(parent.map(|parent| ValidAncestry {
         parent: parent.record.accessor,
     }))
 }
@@ -125,7 +130,7 @@ fn encode(record: &TokenRecord, created: u64) -> proto::BatchToken {
         expires_ms: record.expiry.at().unwrap_or_default().get(),
         creation_ttl_s: record.creation_ttl.unwrap_or_default().as_seconds(),
         role: record.role.as_ref().map(|role| role.as_str().to_owned()),
-        bound_cidrs: record.bound_cidrs.texts().collect(),
+        bound_cidrs: record.bound_cidrs.to_strings().collect(),
         created_revision: created,
         entity: record.entity.map(|id| id.as_bytes().to_vec()),
     }
@@ -136,7 +141,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
         .ok()
         .filter(|plain| plain.format == FORMAT)?;
     let policies = PolicySet::parse(plain.policies.iter().map(String::as_str)).ok()?;
-    let parent: Option<TokenHash> = parent(plain.parent.as_deref())?;
+    let parent: Option<TokenHash> = decode_parent(plain.parent.as_deref())?;
     let record = TokenRecord {
         accessor: None,
         ancestors: parent.into_iter().collect(),
@@ -144,7 +149,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
         policies: Some(policies).filter(|policies| !policies.is_root())?,
         path: plain.path,
         display_name: DisplayName::from_record(plain.display_name),
-        meta: meta(plain.meta)?,
+        meta: decode_meta(plain.meta)?,
         uses_left: None,
         created: UnixMillis::new(plain.created_ms),
         expiry: Expiry::At(UnixMillis::new(plain.expires_ms)),
@@ -154,9 +159,9 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
         renewable: false,
         last_renewal: None,
         last_increment: None,
-        role: role(plain.role.as_deref())?,
+        role: decode_role(plain.role.as_deref())?,
         bound_cidrs: Cidrs::parse(plain.bound_cidrs.iter().map(String::as_str)).ok()?,
-        entity: entity(plain.entity.as_deref())?,
+        entity: decode_entity(plain.entity.as_deref())?,
         login: None,
     };
     Some((record, plain.created_revision))
@@ -169,7 +174,7 @@ mod tests {
 
     /// Every later version must be able to read tokens that have been issued.
     #[test]
-    fn what_a_batch_token_says_is_frozen() {
+    fn batch_token_encoding_is_stable() {
         let hash = TokenHash::from_slice(&[1; 32]).unwrap();
         let record = TokenRecord {
             accessor: None,
@@ -199,14 +204,14 @@ mod tests {
         );
         assert_eq!(hex::encode(&plain), frozen);
         assert_eq!(decode(&plain), Some((record.clone(), 5)));
-        let of_entity = TokenRecord {
+        let with_entity = TokenRecord {
             entity: EntityId::from_slice(&[6; 16]),
             ..record
         };
-        let plain = encode(&of_entity, 5).encode_to_vec();
+        let plain = encode(&with_entity, 5).encode_to_vec();
         let frozen = format!("{frozen}6a10{}", "06".repeat(16));
         assert_eq!(hex::encode(&plain), frozen);
-        assert_eq!(decode(&plain), Some((of_entity, 5)));
+        assert_eq!(decode(&plain), Some((with_entity, 5)));
         assert_eq!(decode(b"\x08\x02"), None);
     }
 }

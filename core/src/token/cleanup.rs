@@ -20,7 +20,7 @@ use crate::{
 /// Position of a tree cleanup between steps. It is only an optimization: cleanup can restart from
 /// the default cursor at any time.
 #[derive(Clone, Debug, Default)]
-pub struct Cursor {
+pub struct TreeCursor {
     /// The stack of tokens from the tombstone down, each with its last visited child.
     path: Vec<(TokenHash, Option<TokenHash>)>,
     /// Whether this pass has found a revoked record.
@@ -29,9 +29,9 @@ pub struct Cursor {
 
 /// Progress of a tree cleanup after a step.
 #[derive(Clone, Debug)]
-pub enum Progress {
+pub enum TreeProgress {
     /// Continue from this cursor.
-    More(Cursor),
+    More(TreeCursor),
     /// Cleanup is complete. This transaction deletes the tombstone.
     Done,
 }
@@ -41,9 +41,9 @@ pub enum Progress {
 pub fn clean_up(
     context: Context<'_>,
     top: &TokenHash,
-    cursor: Cursor,
+    cursor: TreeCursor,
     limit: usize,
-) -> Result<Plan<Progress>, TokenError> {
+) -> Result<Plan<TreeProgress>, TokenError> {
     step(context, top, cursor, &mut { limit })
 }
 
@@ -51,14 +51,14 @@ pub fn clean_up(
 /// trees are thus cleaned up as fast as one large tree.
 pub fn clean_up_some(
     context: Context<'_>,
-    tops: impl IntoIterator<Item = (TokenHash, Cursor)>,
+    tops: impl IntoIterator<Item = (TokenHash, TreeCursor)>,
     limit: usize,
-) -> Result<Plan<Vec<(TokenHash, Progress)>>, TokenError> {
-    let (mut txn, mut done, mut budget) = (Txn::default(), Vec::new(), limit);
+) -> Result<Plan<Vec<(TokenHash, TreeProgress)>>, TokenError> {
+    let (mut txn, mut progress, mut budget) = (Txn::default(), Vec::new(), limit);
     for (top, cursor) in tops {
         let plan = step(context, &top, cursor, &mut budget)?;
         txn.append(plan.txn);
-        done.push((top, plan.response));
+        progress.push((top, plan.response));
         // Checking the tombstone itself costs one record.
         budget = budget.saturating_sub(1);
         if budget == 0 {
@@ -67,28 +67,28 @@ pub fn clean_up_some(
     }
     Ok(Plan {
         txn,
-        response: done,
+        response: progress,
     })
 }
 
 fn step(
     context: Context<'_>,
     top: &TokenHash,
-    mut cursor: Cursor,
+    mut cursor: TreeCursor,
     budget: &mut usize,
-) -> Result<Plan<Progress>, TokenError> {
+) -> Result<Plan<TreeProgress>, TokenError> {
     let view = context.view;
     let mut txn = Txn::default();
     let Some(tombstone) = context.revocations.tombstone(top) else {
         return Ok(Plan {
             txn,
-            response: Progress::Done,
+            response: TreeProgress::Done,
         });
     };
     // Conflict with a newer tombstone on the same token, which this step must not delete.
-    view.note::<Tombstones>(top);
+    view.depend_on::<Tombstones>(top);
     if cursor.path.is_empty() {
-        cursor = Cursor {
+        cursor = TreeCursor {
             path: vec![(*top, None)],
             found: false,
         };
@@ -99,21 +99,23 @@ fn step(
         };
         let node = *node;
         let Some(child) = next_child(view, &node, after.as_ref())? else {
-            let gone = lease::clear_owned(context, &mut txn, &node, tombstone, *budget)?;
-            cursor.found |= gone > 0;
-            if gone > 0 && gone >= *budget {
+            let deleted = lease::delete_token_leases(context, &mut txn, &node, tombstone, *budget)?;
+            cursor.found |= deleted > 0;
+            if deleted > 0 && deleted >= *budget {
                 // More leases may remain, so the next step checks again.
                 *budget = 0;
                 break;
             }
-            *budget -= gone;
+            *budget -= deleted;
             cursor.path.pop();
             if !cursor.path.is_empty() {
                 if let Some(row) = view.get::<Tokens>(&node)? {
                     let created = row.create_revision;
-                    let above = context.revocations.uncut(&row.value.ancestors, created);
+                    let above = context
+                        .revocations
+                        .effective_ancestors(&row.value.ancestors, created);
                     // A new token may have reused this custom ID since it was pushed.
-                    if context.revocations.kill(&node, above, created) {
+                    if context.revocations.revokes_token(&node, above, created) {
                         remove(view, &mut txn, &node, &row.value, created)?;
                     }
                 }
@@ -128,9 +130,14 @@ fn step(
             None => txn.delete::<TokenChildren>(&(node, child)),
             Some(row) => {
                 let created = row.create_revision;
-                let ancestors = context.revocations.uncut(&row.value.ancestors, created);
+                let ancestors = context
+                    .revocations
+                    .effective_ancestors(&row.value.ancestors, created);
                 // An orphaned child is no longer part of this tree and stays valid.
-                if context.revocations.kill(&child, ancestors, created) {
+                if context
+                    .revocations
+                    .revokes_token(&child, ancestors, created)
+                {
                     cursor.path.push((child, None));
                 }
             }
@@ -139,14 +146,14 @@ fn step(
     if !cursor.path.is_empty() {
         return Ok(Plan {
             txn,
-            response: Progress::More(cursor),
+            response: TreeProgress::More(cursor),
         });
     }
     if cursor.found {
         // Verify with another pass: nothing may remain when the tombstone is deleted.
         return Ok(Plan {
             txn,
-            response: Progress::More(Cursor::default()),
+            response: TreeProgress::More(TreeCursor::default()),
         });
     }
     if let Some(row) = view
@@ -159,13 +166,13 @@ fn step(
         remove(view, &mut txn, top, &row.value, created)?;
         return Ok(Plan {
             txn,
-            response: Progress::More(Cursor::default()),
+            response: TreeProgress::More(TreeCursor::default()),
         });
     }
     txn.delete::<Tombstones>(top);
     Ok(Plan {
         txn,
-        response: Progress::Done,
+        response: TreeProgress::Done,
     })
 }
 
@@ -178,9 +185,9 @@ pub fn sweep_marker(
 ) -> Result<Plan<bool>, TokenError> {
     let (view, mut txn) = (context.view, Txn::default());
     if let Some(marker) = context.revocations.marker(hash) {
-        view.note::<OrphanMarkers>(hash);
-        let gone = lease::clear_owned(context, &mut txn, hash, marker, limit)?;
-        if gone == 0 && !has_children(view, hash)? {
+        view.depend_on::<OrphanMarkers>(hash);
+        let deleted = lease::delete_token_leases(context, &mut txn, hash, marker, limit)?;
+        if deleted == 0 && !has_children(view, hash)? {
             txn.delete::<OrphanMarkers>(hash);
         }
     }

@@ -12,7 +12,7 @@ use crate::{
 
 /// Returns the next task after `after`, to pass to [`super::clean_up_path`] or
 /// [`clean_up_cubbyhole`].
-pub fn next_leftover(
+pub fn next_cleanup_task(
     view: &View<'_>,
     after: Option<&CleanupTask>,
 ) -> Result<Option<CleanupTask>, ReadError> {
@@ -26,7 +26,7 @@ pub fn next_leftover(
 
 /// Deletes the cubbyhole of a token whose record is being deleted. Its secrets are already
 /// inaccessible. Their rows are queued for cleanup, because they may be many and large.
-pub(super) fn leave_cubbyhole(
+pub(super) fn queue_cubbyhole_cleanup(
     view: &View<'_>,
     txn: &mut Txn,
     token: &TokenHash,
@@ -34,7 +34,7 @@ pub(super) fn leave_cubbyhole(
     if view.peek_revision::<Cubbyholes>(token)?.is_none() {
         // A concurrent first write causes a conflict. Later writes do not, so a token cannot delay
         // its revocation by writing.
-        view.note::<Cubbyholes>(token);
+        view.depend_on::<Cubbyholes>(token);
         return Ok(());
     }
     txn.delete::<Cubbyholes>(token);
@@ -50,29 +50,32 @@ pub fn clean_up_cubbyhole(
     limit: usize,
 ) -> Result<Plan<bool>, TokenError> {
     let (view, mut txn) = (context.view, Txn::default());
-    let leftover = CleanupTask::Cubbyhole(*token);
+    let task = CleanupTask::Cubbyhole(*token);
     let mut more = false;
-    if let Some(row) = view.get::<CleanupQueue>(&leftover)? {
+    if let Some(row) = view.get::<CleanupQueue>(&task)? {
         let (mut start, end) = range_of::<CubbyholeSecrets>(token.as_bytes());
-        let mut gone = 0;
+        let mut deleted = 0;
         loop {
             // Large secrets can make a page shorter than `limit`, so only an empty page marks the
             // end.
-            let page = view.peek_ages::<CubbyholeSecrets>((start, end.clone()), limit)?;
+            let page = view.peek_keys::<CubbyholeSecrets>((start, end.clone()), limit)?;
             let Some((last, _)) = page.last() else { break };
             start = successor(&key_of::<CubbyholeSecrets>(last));
             // Newer secrets belong to a different token that reuses the same custom ID.
-            for (key, _) in page.iter().filter(|(_, age)| *age <= row.create_revision) {
+            for (key, _) in page
+                .iter()
+                .filter(|(_, created)| *created <= row.create_revision)
+            {
                 txn.delete::<CubbyholeSecrets>(key);
-                gone += 1;
+                deleted += 1;
             }
-            if gone >= limit {
+            if deleted >= limit {
                 more = true;
                 break;
             }
         }
         if !more {
-            txn.delete::<CleanupQueue>(&leftover);
+            txn.delete::<CleanupQueue>(&task);
         }
     }
     Ok(Plan {

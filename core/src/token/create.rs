@@ -5,12 +5,14 @@ mod effective;
 
 use std::{num::NonZeroU32, sync::Arc};
 
-use self::effective::{bound_cidrs, check_batch, granted, kind, path_of, role_of, uses};
-pub(super) use self::effective::{kind_of, life};
+use self::effective::{
+    bound_cidrs, check_batch, effective_ttl, kind, load_role, source_path, uses,
+};
+pub(super) use self::effective::{initial_ttl, resolve_token_type};
 
 use super::{
-    Context, Create, CreatePath, Denied, Entry, Permit, Plan, Precondition, TokenError, TokenInfo,
-    batch, role_policies, token_lease::key_of_token_lease,
+    Context, Create, CreatePath, MissingPrivilege, Permit, Plan, TokenEntry, TokenError, TokenInfo,
+    TokenPrecondition, batch, role_policies, token_lease::key_of_token_lease,
 };
 use crate::{
     barrier::TokenHash,
@@ -109,7 +111,7 @@ pub fn create(
 ) -> Result<Plan<CreatedToken>, TokenError> {
     let context = permit.context;
     let parent = &permit.caller.entry;
-    let role = role_of(permit)?;
+    let role = load_role(permit)?;
     let role = role.as_ref();
     // A role's `orphan` setting overrides the request.
     let no_parent = match role {
@@ -118,10 +120,10 @@ pub fn create(
     };
     check_privileges(permit, &request)?;
     if permit.caller.is_use_limited() {
-        return Err(Precondition::UseLimitedParent.into());
+        return Err(TokenPrecondition::UseLimitedParent.into());
     }
     if parent.is_batch() {
-        return Err(Precondition::BatchParent.into());
+        return Err(TokenPrecondition::BatchParent.into());
     }
     let uses_left = uses(&request, role)?;
     let display_name = DisplayName::for_token(&request.display_name).ok_or_else(|| {
@@ -141,9 +143,10 @@ pub fn create(
     if kind == TokenType::Batch {
         check_batch(&request, &policies, uses_left, role)?;
     }
-    let (grant, explicit_max_ttl) = granted(context, kind, &request, role, policies.is_root())?;
+    let (grant, explicit_max_ttl) =
+        effective_ttl(context, kind, &request, role, policies.is_root())?;
     if grant.expiry == Expiry::Never && parent.record.expiry != Expiry::Never {
-        return Err(Precondition::ExpiringRootParent.into());
+        return Err(TokenPrecondition::ExpiringRootParent.into());
     }
     warnings.extend(grant.warnings);
     for name in policies.iter() {
@@ -158,14 +161,14 @@ pub fn create(
         accessor: (kind == TokenType::Service).then(|| Accessor::issue(random)),
         ancestors: child_ancestors(parent, no_parent)?,
         policies,
-        path: path_of(&permit.action.0, role),
+        path: source_path(&permit.action.0, role),
         display_name,
         uses_left,
         created: context.now,
         expiry: grant.expiry,
         creation_ttl: grant.ttl,
         explicit_max_ttl,
-        period: request.period.asked(),
+        period: request.period.requested(),
         renewable: request.renewable && may_renew && grant.expiry != Expiry::Never,
         last_renewal: None,
         last_increment: None,
@@ -219,7 +222,7 @@ fn check_privileges(
     if request.no_parent && permit.action.0 == CreatePath::Child {
         permit.require_sudo("create an orphan token")?;
     }
-    if request.period.asked().is_some() {
+    if request.period.requested().is_some() {
         permit.require_sudo("create a periodic token")?;
     }
     Ok(())
@@ -243,8 +246,9 @@ fn child_policies(
     role: Option<&TokenRoleRecord>,
 ) -> Result<PolicySet, TokenError> {
     let policies = allowed_policies(permit, request, role)?;
-    let of_role = role.is_some_and(|role| role.no_default_policy) && request.policies.is_empty();
-    Ok(match request.no_default_policy || of_role {
+    let role_omits_default =
+        role.is_some_and(|role| role.no_default_policy) && request.policies.is_empty();
+    Ok(match request.no_default_policy || role_omits_default {
         true => policies.without_default(),
         false => policies,
     })
@@ -260,43 +264,43 @@ fn allowed_policies(
 ) -> Result<PolicySet, TokenError> {
     let caller = &permit.caller;
     let own = &caller.entry.record.policies;
-    if let Some(role) = role.filter(|role| role_policies::decides(role)) {
+    if let Some(role) = role.filter(|role| role_policies::has_policy_lists(role)) {
         let no_default = request.no_default_policy;
         let policies = role_policies::policies(role, &request.policies, own, no_default)?;
         if policies.is_root() && !caller.is_root() {
-            return Err(Denied::RootOnly.into());
+            return Err(MissingPrivilege::RootOnly.into());
         }
         return Ok(policies);
     }
-    let asked = if request.policies.is_empty() {
+    let requested = if request.policies.is_empty() {
         own
     } else {
         &request.policies
     };
-    if asked.is_root() && !caller.is_root() {
-        return Err(Denied::RootOnly.into());
+    if requested.is_root() && !caller.is_root() {
+        return Err(MissingPrivilege::RootOnly.into());
     }
-    if !permit.has_sudo() && !asked.is_subset(own) {
-        return Err(Denied::PoliciesNotSubset.into());
+    if !permit.has_sudo() && !requested.is_subset(own) {
+        return Err(MissingPrivilege::PoliciesNotSubset.into());
     }
     // A parent without `default` cannot grant it.
     let may_default = permit.has_sudo() || own.contains(&PolicyName::default_policy());
-    let unwanted = request.no_default_policy || role.is_some_and(|role| role.no_default_policy);
-    if unwanted || !may_default {
-        return Ok(asked.clone());
+    let omit_default = request.no_default_policy || role.is_some_and(|role| role.no_default_policy);
+    if omit_default || !may_default {
+        return Ok(requested.clone());
     }
-    asked
+    requested
         .clone()
         .with_default()
         .map_err(|error| TokenError::argument("policies", error))
 }
 
-fn child_ancestors(parent: &Entry, no_parent: bool) -> Result<Vec<TokenHash>, TokenError> {
+fn child_ancestors(parent: &TokenEntry, no_parent: bool) -> Result<Vec<TokenHash>, TokenError> {
     if no_parent {
         return Ok(Vec::new());
     }
     if parent.ancestors.len() >= TOKEN_ANCESTORS_MAX {
-        return Err(Precondition::TooDeep.into());
+        return Err(TokenPrecondition::TooDeep.into());
     }
     Ok(parent
         .ancestors
@@ -318,7 +322,7 @@ fn plan_batch(
     record.ancestors = record.ancestors.pop().into_iter().collect();
     let created = context.view.revision().saturating_add(1);
     let id = batch::seal(context, &record, created, random)?;
-    let entry = Entry {
+    let entry = TokenEntry {
         hash: context.view.barrier().token_hash(&id),
         created,
         ancestors: record.ancestors.clone(),
@@ -382,7 +386,7 @@ pub(crate) fn plan(
             random,
         )?;
     }
-    let entry = Entry {
+    let entry = TokenEntry {
         hash,
         created: 0,
         ancestors: record.ancestors.clone(),

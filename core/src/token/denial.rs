@@ -3,14 +3,14 @@
 
 use std::{borrow::Cow, fmt};
 
-use super::{Caller, RequiredAccess};
+use super::{CallerToken, RequiredAccess};
 use crate::{
-    policy::{Acl, DecidingRule, Operation, Parameters, Refusal},
+    policy::{Acl, DecidingRule, DenyReason, Operation, Parameters},
     types::{Accessor, PolicyName, TokenId, limits::DENIAL_PART_BYTES_MAX},
 };
 
 /// Explains how to generate a root token. Appended to errors that may mean that none is available.
-pub(super) const WAY_BACK: &str = "if no root token is available, the key share holders can generate one with tenure \
+pub(super) const GENERATE_ROOT_HINT: &str = "if no root token is available, the key share holders can generate one with tenure \
      operator generate-root -init (this needs no token on a listener with \
      disable_unauthed_generate_root_endpoints = false)";
 
@@ -27,7 +27,7 @@ pub struct Denial {
     /// Accessor of the caller's token; a batch token has none.
     pub accessor: Option<Accessor>,
     /// The reason for the denial.
-    pub refusal: Refusal,
+    pub refusal: DenyReason,
     /// The deciding rule.
     pub rule: DecidingRule,
     /// The rejected parameter, if the rule names it.
@@ -40,25 +40,27 @@ pub struct Denial {
 impl Denial {
     pub(super) fn new(
         acl: &Acl,
-        ask: &RequiredAccess<'_>,
-        sent: &Parameters<'_>,
-        caller: &Caller,
-        refusal: Refusal,
+        access: &RequiredAccess<'_>,
+        parameters: &Parameters<'_>,
+        caller: &CallerToken,
+        refusal: DenyReason,
         sudo: bool,
     ) -> Self {
-        let rule = acl.rule_of(&ask.path, ask.operation);
-        let reads = |name: &PolicyName| {
+        let rule = acl.rule_for_operation(&access.path, access.operation);
+        let can_read = |name: &PolicyName| {
             let path = format!("sys/policies/acl/{name}");
             acl.decide(&path, Operation::Read, None).allowed()
         };
         Self {
-            shows_rule: sudo || rule.policies.iter().all(reads),
+            shows_rule: sudo || rule.policies.iter().all(can_read),
             parameter: match refusal {
-                Refusal::Parameters => acl.refused_parameter(&ask.path, ask.operation, sent),
+                DenyReason::Parameters => {
+                    acl.rejected_parameter(&access.path, access.operation, parameters)
+                }
                 _ => None,
             },
-            path: ask.path.clone().into_owned(),
-            operation: ask.operation,
+            path: access.path.clone().into_owned(),
+            operation: access.operation,
             accessor: caller.entry().record().accessor.clone(),
             refusal,
             rule,
@@ -66,7 +68,7 @@ impl Denial {
     }
 
     /// Returns the denial that is the source of an error, if any.
-    pub fn of<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Self> {
+    pub fn from_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Self> {
         let source = error.source()?;
         let boxed = source.downcast_ref::<Box<Self>>().map(AsRef::as_ref);
         boxed.or_else(|| source.downcast_ref::<Self>())
@@ -74,14 +76,14 @@ impl Denial {
 
     /// Returns the path with token IDs redacted, in case a client sent a token in place of a path.
     pub fn path_for_logs(&self) -> Cow<'_, str> {
-        TokenId::hidden_in(&self.path, |_| "(a token)".to_owned())
+        TokenId::redact(&self.path, |_| "(a token)".to_owned())
     }
 
     /// Describes the deciding rule and, if relevant, the failed constraint.
-    pub fn because(&self) -> String {
+    pub fn explanation(&self) -> String {
         match (self.refusal, &self.parameter) {
-            (Refusal::Parameters, Some(parameter)) => format!("{}: {parameter}", self.rule),
-            (Refusal::Wrapping, _) => format!("{}, but requires response wrapping", self.rule),
+            (DenyReason::Parameters, Some(parameter)) => format!("{}: {parameter}", self.rule),
+            (DenyReason::Wrapping, _) => format!("{}, but requires response wrapping", self.rule),
             _ => self.rule.to_string(),
         }
     }
@@ -89,17 +91,17 @@ impl Denial {
 
 impl fmt::Display for Denial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let capability = self.operation.needs().as_str();
-        let path = clipped(&self.path);
+        let capability = self.operation.required_capability().as_str();
+        let path = truncated(&self.path);
         write!(f, "permission denied: {capability} on {path}")?;
-        if self.refusal == Refusal::Sudo {
+        if self.refusal == DenyReason::Sudo {
             f.write_str(" also requires sudo")?;
         }
         if self.shows_rule {
-            write!(f, " ({})", clipped(&self.because()))?;
+            write!(f, " ({})", truncated(&self.explanation()))?;
         }
         match self.refusal {
-            Refusal::Sudo => write!(f, "; {WAY_BACK}"),
+            DenyReason::Sudo => write!(f, "; {GENERATE_ROOT_HINT}"),
             _ => Ok(()),
         }
     }
@@ -108,7 +110,7 @@ impl fmt::Display for Denial {
 impl std::error::Error for Denial {}
 
 /// Truncates a message part, because errors are sent in headers of limited size.
-fn clipped(text: &str) -> &str {
+fn truncated(text: &str) -> &str {
     let end = text.floor_char_boundary(DENIAL_PART_BYTES_MAX);
     text.get(..end).unwrap_or_default()
 }

@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use super::{Context, TokenError, TokenType, batch, path_revocation::path_killed};
+use super::{Context, TokenError, TokenType, batch, path_revocation::is_revoked_by_path};
 use crate::{
     barrier::TokenHash,
     identity,
     policy::Acl,
-    state::{EntityRecord, ReadError, Row, TokenRecord, Tokens, Tombstones, ViewMark},
+    state::{EntityRecord, ReadError, Row, TokenRecord, Tokens, Tombstones, ViewId},
     types::{Accessor, PolicyName, PolicySet, TokenId, UnixMillis},
 };
 
 /// A token that has been checked to be valid.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct TokenEntry {
     pub(super) hash: TokenHash,
     pub(super) record: TokenRecord,
     /// Revision that created the record.
@@ -28,12 +28,12 @@ pub struct Entry {
 }
 
 /// The result of checking that all of a token's ancestors are valid.
-pub(super) struct Supported {
+pub(super) struct ValidAncestry {
     /// Accessor of the token's parent, if it has one.
     pub parent: Option<Accessor>,
 }
 
-impl Entry {
+impl TokenEntry {
     /// Returns the hash of the token ID.
     pub fn hash(&self) -> &TokenHash {
         &self.hash
@@ -90,7 +90,7 @@ impl Entry {
     /// Fails if the state cannot be read or a stored policy cannot be parsed.
     pub fn acl(&self, context: Context<'_>) -> Result<Arc<Acl>, ReadError> {
         let (policies, entity) = (&self.record.policies, self.entity.as_ref());
-        (context.cache.acls).of(context.view, policies, entity, context.now)
+        (context.cache.acls).acl_for(context.view, policies, entity, context.now)
     }
 
     /// Returns whether the token may make requests: its entity, if it has one, must exist and be
@@ -113,14 +113,14 @@ impl Entry {
 
 /// A reference to a token, for validating it again later.
 #[derive(Clone, Debug)]
-pub(crate) struct Handle {
+pub(crate) struct TokenHandle {
     hash: TokenHash,
     /// The whole entry, for a batch token, which cannot be read from storage.
-    batch: Option<Box<Entry>>,
+    batch: Option<Box<TokenEntry>>,
 }
 
-impl Handle {
-    pub(crate) fn of(entry: &Entry) -> Self {
+impl TokenHandle {
+    pub(crate) fn new(entry: &TokenEntry) -> Self {
         Self {
             hash: entry.hash,
             batch: entry.is_batch().then(|| Box::new(entry.clone())),
@@ -132,51 +132,51 @@ impl Handle {
     }
 
     /// Returns the token if it is still valid and usable from the client's address.
-    pub(crate) fn entry(&self, context: Context<'_>) -> Result<Option<Entry>, TokenError> {
+    pub(crate) fn entry(&self, context: Context<'_>) -> Result<Option<TokenEntry>, TokenError> {
         let found = match &self.batch {
-            None => live(context, &self.hash)?,
-            Some(entry) => again(context, entry)?,
+            None => find_by_hash(context, &self.hash)?,
+            Some(entry) => revalidate(context, entry)?,
         };
-        let admits = |entry: &Entry| entry.record.bound_cidrs.admit(context.remote);
-        Ok(found.filter(|entry| entry.is_usable() && admits(entry)))
+        let allows_address = |entry: &TokenEntry| entry.record.bound_cidrs.allows(context.remote);
+        Ok(found.filter(|entry| entry.is_usable() && allows_address(entry)))
     }
 }
 
 /// The token that made a request, which was valid when it was checked.
 #[derive(Clone, Debug)]
-pub struct Caller {
+pub struct CallerToken {
     pub(super) id: Arc<TokenId>,
-    pub(super) entry: Arc<Entry>,
+    pub(super) entry: Arc<TokenEntry>,
     /// The view and time of that check.
-    pub(super) seen: Seen,
+    pub(super) validated_at: ValidatedAt,
     /// Whether this request has spent a use. The entry already reflects that, although it is not
     /// committed yet.
-    pub(super) paid: bool,
+    pub(super) use_counted: bool,
     /// Whether this request is the token's last use, which revokes it.
-    pub(super) spent: bool,
+    pub(super) last_use: bool,
 }
 
 /// The view and time at which a caller was validated.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Seen(ViewMark, UnixMillis);
+pub(super) struct ValidatedAt(ViewId, UnixMillis);
 
-impl Seen {
-    pub(super) fn of(context: Context<'_>) -> Self {
-        Self(context.view.mark().clone(), context.now)
+impl ValidatedAt {
+    pub(super) fn from_context(context: Context<'_>) -> Self {
+        Self(context.view.id().clone(), context.now)
     }
 }
 
-impl Caller {
+impl CallerToken {
     /// Returns the caller, validated against this view and time. Validation is skipped if it was
     /// already done there, since its dependencies are then in the view's read set.
-    pub(super) fn alive_in(&self, context: Context<'_>) -> Result<Self, TokenError> {
+    pub(super) fn validate_in(&self, context: Context<'_>) -> Result<Self, TokenError> {
         if self.is_current_in(context) {
             return Ok(self.clone());
         }
-        let entry = again(context, &self.entry)?.ok_or(TokenError::InvalidToken)?;
+        let entry = revalidate(context, &self.entry)?.ok_or(TokenError::InvalidToken)?;
         Ok(Self {
             entry: Arc::new(entry),
-            seen: Seen::of(context),
+            validated_at: ValidatedAt::from_context(context),
             ..self.clone()
         })
     }
@@ -184,11 +184,11 @@ impl Caller {
     /// Returns whether the entry is up to date for this context. A caller that has spent a use was
     /// validated in its request's view, and already reflects that use.
     pub(super) fn is_current_in(&self, context: Context<'_>) -> bool {
-        self.paid || self.seen == Seen::of(context)
+        self.use_counted || self.validated_at == ValidatedAt::from_context(context)
     }
 
     /// Returns the caller's token.
-    pub fn entry(&self) -> &Entry {
+    pub fn entry(&self) -> &TokenEntry {
         &self.entry
     }
 
@@ -208,92 +208,98 @@ impl Caller {
     }
 
     /// Returns whether this request is the token's last use.
-    pub fn is_spent(&self) -> bool {
-        self.spent
+    pub fn is_last_use(&self) -> bool {
+        self.last_use
     }
 }
 
 /// Authenticates a token ID. Unknown, expired and revoked tokens, tokens of a disabled entity, and
 /// tokens used outside their bound CIDRs all produce the same error.
-pub fn identify(context: Context<'_>, id: &TokenId) -> Result<Caller, TokenError> {
+pub fn identify(context: Context<'_>, id: &TokenId) -> Result<CallerToken, TokenError> {
     let entry = find(context, id)?.ok_or(TokenError::InvalidToken)?;
-    if !entry.is_usable() || !entry.record.bound_cidrs.admit(context.remote) {
+    if !entry.is_usable() || !entry.record.bound_cidrs.allows(context.remote) {
         return Err(TokenError::InvalidToken);
     }
-    Ok(Caller {
+    Ok(CallerToken {
         id: Arc::new(id.clone()),
         entry: Arc::new(entry),
-        seen: Seen::of(context),
-        paid: false,
-        spent: false,
+        validated_at: ValidatedAt::from_context(context),
+        use_counted: false,
+        last_use: false,
     })
 }
 
 /// Returns the token's topmost non-root ancestor, or the token itself. Per-client limits are
 /// counted against it, so that a client gains no capacity by creating child tokens.
-pub fn top_of(context: Context<'_>, entry: &Entry) -> Result<TokenHash, TokenError> {
+pub fn top_ancestor(context: Context<'_>, entry: &TokenEntry) -> Result<TokenHash, TokenError> {
     for hash in &entry.ancestors {
-        let ancestor = live(context, hash)?;
+        let ancestor = find_by_hash(context, hash)?;
         if let Some(ancestor) = ancestor.filter(|ancestor| !ancestor.record.policies.is_root()) {
             // A batch token records only its parent, which records the remaining ancestors.
-            return top_of(context, &ancestor);
+            return top_ancestor(context, &ancestor);
         }
     }
     Ok(entry.hash)
 }
 
 /// Returns the service or batch token with this ID, if it is valid.
-pub(crate) fn find(context: Context<'_>, id: &TokenId) -> Result<Option<Entry>, TokenError> {
+pub(crate) fn find(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEntry>, TokenError> {
     if id.is_batch() {
         return batch::open(context, id);
     }
-    live(context, &context.view.barrier().token_hash(id))
+    find_by_hash(context, &context.view.barrier().token_hash(id))
 }
 
 /// Validates a known token again, and returns it if it is valid and usable in this view.
-pub(super) fn again(context: Context<'_>, entry: &Entry) -> Result<Option<Entry>, TokenError> {
+pub(super) fn revalidate(
+    context: Context<'_>,
+    entry: &TokenEntry,
+) -> Result<Option<TokenEntry>, TokenError> {
     let found = match entry.is_batch() {
-        false => live(context, &entry.hash)?,
-        true if !batch::lives(context, &batch::owner_of(entry))? => None,
-        true => Some(Entry {
-            entity: identity::of_token(context, entry.record.entity)?,
+        false => find_by_hash(context, &entry.hash)?,
+        true if !batch::is_valid(context, &batch::to_owner(entry))? => None,
+        true => Some(TokenEntry {
+            entity: identity::read_optional(context, entry.record.entity)?,
             ..entry.clone()
         }),
     };
-    Ok(found.filter(Entry::is_usable))
+    Ok(found.filter(TokenEntry::is_usable))
 }
 
 /// Returns the stored token with this hash, if it is valid. Everything that the result depends on
 /// enters the read set, so a transaction built on it conflicts with any change, including the
 /// revocation of an ancestor.
-pub(crate) fn live(context: Context<'_>, hash: &TokenHash) -> Result<Option<Entry>, TokenError> {
+pub(crate) fn find_by_hash(
+    context: Context<'_>,
+    hash: &TokenHash,
+) -> Result<Option<TokenEntry>, TokenError> {
     let view = context.view;
     let Some(row) = view.get::<Tokens>(hash)? else {
         return Ok(None);
     };
-    view.note::<Tombstones>(hash);
+    view.depend_on::<Tombstones>(hash);
     // Orphan markers need not be in the read set: writing one also deletes the ancestor's record,
     // which is read below.
     for ancestor in &row.value.ancestors {
-        view.note::<Tombstones>(ancestor);
+        view.depend_on::<Tombstones>(ancestor);
     }
     let created = row.create_revision;
     let ancestors = context
         .revocations
-        .uncut(&row.value.ancestors, created)
+        .effective_ancestors(&row.value.ancestors, created)
         .to_vec();
     if row.value.expiry.is_past(context.now)
-        || context.revocations.kill(hash, &ancestors, created)
-        || path_killed(context, &row.value.path, created)?
+        || context.revocations.revokes_token(hash, &ancestors, created)
+        || is_revoked_by_path(context, &row.value.path, created)?
     {
         return Ok(None);
     }
-    let Some(Supported { parent }) = supported(context, &ancestors, created)? else {
+    let Some(ValidAncestry { parent }) = validate_ancestors(context, &ancestors, created)? else {
         return Ok(None);
     };
-    Ok(Some(Entry {
+    Ok(Some(TokenEntry {
         hash: *hash,
-        entity: identity::of_token(context, row.value.entity)?,
+        entity: identity::read_optional(context, row.value.entity)?,
         record: row.value,
         created,
         ancestors,
@@ -302,11 +308,11 @@ pub(crate) fn live(context: Context<'_>, hash: &TokenHash) -> Result<Option<Entr
 }
 
 /// Checks the ancestors of a token created at revision `created`. Returns `None` if any is invalid.
-fn supported(
+fn validate_ancestors(
     context: Context<'_>,
     ancestors: &[TokenHash],
     created: u64,
-) -> Result<Option<Supported>, TokenError> {
+) -> Result<Option<ValidAncestry>, TokenError> {
     let mut parent = None;
     for ancestor in ancestors {
         let Some(row) = context.view.get::<Tokens>(ancestor)? else {
@@ -314,13 +320,13 @@ fn supported(
         };
         // An ancestor newer than its descendant is a different token that reuses the same custom
         // ID.
-        let alive = row.create_revision < created
+        let is_valid = row.create_revision < created
             && !row.value.expiry.is_past(context.now)
-            && !path_killed(context, &row.value.path, row.create_revision)?;
-        if !alive {
+            && !is_revoked_by_path(context, &row.value.path, row.create_revision)?;
+        if !is_valid {
             return Ok(None);
         }
         parent = row.value.accessor;
     }
-    Ok(Some(Supported { parent }))
+    Ok(Some(ValidAncestry { parent }))
 }

@@ -1,12 +1,12 @@
 //! Errors of token operations. Messages never contain a token ID, an accessor or anything else that
 //! the caller did not already know. A [`Denial`] holds more detail, for the log.
 
-use super::{Denial, denial::WAY_BACK};
+use super::{Denial, denial::GENERATE_ROOT_HINT};
 use crate::{
     barrier::BarrierError,
     cluster_version::VersionTooLow,
-    policy::Refusal,
-    quota::{CountError, Exceeded},
+    policy::DenyReason,
+    quota::{LeaseCountError, LeaseQuotaExceeded},
     state::ReadError,
     types::limits::{TOKEN_ANCESTORS_MAX, TOKEN_ROLES_MAX},
 };
@@ -33,7 +33,7 @@ pub enum TokenError {
     NotGranted(#[source] Box<Denial>),
     /// The caller lacks a privilege that the request needs.
     #[error(transparent)]
-    PermissionDenied(#[from] Denied),
+    PermissionDenied(#[from] MissingPrivilege),
     /// A request field is invalid.
     #[error("{field}: {problem}")]
     InvalidArgument {
@@ -44,13 +44,13 @@ pub enum TokenError {
     },
     /// The request is well formed, but the token's state does not allow it.
     #[error(transparent)]
-    FailedPrecondition(#[from] Precondition),
+    FailedPrecondition(#[from] TokenPrecondition),
     /// The request needs a higher cluster version.
     #[error(transparent)]
     VersionTooLow(#[from] VersionTooLow),
     /// The request would exceed a quota.
     #[error(transparent)]
-    QuotaExceeded(#[from] Exceeded),
+    QuotaExceeded(#[from] LeaseQuotaExceeded),
     /// The state cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -61,12 +61,12 @@ pub enum TokenError {
 
 /// A privilege that the caller lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Denied {
+pub enum MissingPrivilege {
     /// The operation, given as a verb phrase, requires `sudo` on the path.
-    #[error("permission denied: sudo is required to {0}; {WAY_BACK}")]
+    #[error("permission denied: sudo is required to {0}; {GENERATE_ROOT_HINT}")]
     NoSudo(&'static str),
     /// Only a root token can create root tokens.
-    #[error("only a root token may create a root token; {WAY_BACK}")]
+    #[error("only a root token may create a root token; {GENERATE_ROOT_HINT}")]
     RootOnly,
     /// The caller must be able to read the target token's policies.
     #[error(
@@ -81,7 +81,7 @@ pub enum Denied {
 
 /// A condition that prevents a token operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Precondition {
+pub enum TokenPrecondition {
     /// The parent has a use limit.
     #[error("tokens with a use limit cannot create tokens")]
     UseLimitedParent,
@@ -179,27 +179,29 @@ impl TokenError {
             Self::WrongCredentials => "WRONG_CREDENTIALS",
             Self::NotFound => "TOKEN_NOT_FOUND",
             Self::RoleNotFound => "ROLE_NOT_FOUND",
-            Self::NotGranted(denial) if denial.refusal == Refusal::Sudo => "SUDO_REQUIRED",
-            Self::NotGranted(_) | Self::PermissionDenied(Denied::NoPolicyRead) => {
+            Self::NotGranted(denial) if denial.refusal == DenyReason::Sudo => "SUDO_REQUIRED",
+            Self::NotGranted(_) | Self::PermissionDenied(MissingPrivilege::NoPolicyRead) => {
                 "PERMISSION_DENIED"
             }
-            Self::PermissionDenied(Denied::NoSudo(_)) => "SUDO_REQUIRED",
-            Self::PermissionDenied(Denied::RootOnly) => "ROOT_REQUIRED",
-            Self::PermissionDenied(Denied::PoliciesNotSubset) => "POLICIES_NOT_SUBSET",
+            Self::PermissionDenied(MissingPrivilege::NoSudo(_)) => "SUDO_REQUIRED",
+            Self::PermissionDenied(MissingPrivilege::RootOnly) => "ROOT_REQUIRED",
+            Self::PermissionDenied(MissingPrivilege::PoliciesNotSubset) => "POLICIES_NOT_SUBSET",
             Self::InvalidArgument { .. } => "INVALID_ARGUMENT",
             Self::FailedPrecondition(condition) => match condition {
-                Precondition::UseLimitedParent => "USE_LIMITED_PARENT",
-                Precondition::TooDeep => "TOKEN_TREE_TOO_DEEP",
-                Precondition::ExpiringRootParent => "EXPIRING_ROOT_PARENT",
-                Precondition::NotRenewable
-                | Precondition::NoLogin
-                | Precondition::PoliciesChanged => "NOT_RENEWABLE",
-                Precondition::MaxTtlReached => "MAX_TTL_REACHED",
-                Precondition::BatchParent => "BATCH_PARENT",
-                Precondition::BatchRenewal | Precondition::BatchRevocation => "BATCH_TOKEN",
-                Precondition::NoRole => "NO_SUCH_ROLE",
-                Precondition::TooManyRoles => "TOO_MANY_ROLES",
-                Precondition::LastUse => "LAST_USE",
+                TokenPrecondition::UseLimitedParent => "USE_LIMITED_PARENT",
+                TokenPrecondition::TooDeep => "TOKEN_TREE_TOO_DEEP",
+                TokenPrecondition::ExpiringRootParent => "EXPIRING_ROOT_PARENT",
+                TokenPrecondition::NotRenewable
+                | TokenPrecondition::NoLogin
+                | TokenPrecondition::PoliciesChanged => "NOT_RENEWABLE",
+                TokenPrecondition::MaxTtlReached => "MAX_TTL_REACHED",
+                TokenPrecondition::BatchParent => "BATCH_PARENT",
+                TokenPrecondition::BatchRenewal | TokenPrecondition::BatchRevocation => {
+                    "BATCH_TOKEN"
+                }
+                TokenPrecondition::NoRole => "NO_SUCH_ROLE",
+                TokenPrecondition::TooManyRoles => "TOO_MANY_ROLES",
+                TokenPrecondition::LastUse => "LAST_USE",
             },
             Self::VersionTooLow(_) => VersionTooLow::REASON,
             Self::QuotaExceeded(_) => "QUOTA_EXCEEDED",
@@ -208,12 +210,12 @@ impl TokenError {
     }
 }
 
-impl From<CountError> for TokenError {
-    fn from(error: CountError) -> Self {
+impl From<LeaseCountError> for TokenError {
+    fn from(error: LeaseCountError) -> Self {
         match error {
-            CountError::Exceeded(exceeded) => exceeded.into(),
-            CountError::Read(error) => error.into(),
-            CountError::Seal(error) => error.into(),
+            LeaseCountError::Exceeded(exceeded) => exceeded.into(),
+            LeaseCountError::Read(error) => error.into(),
+            LeaseCountError::Seal(error) => error.into(),
         }
     }
 }

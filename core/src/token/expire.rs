@@ -1,7 +1,7 @@
 //! Deletes expired records for the expiration manager. Expiry is already enforced on every use, so
 //! this is only garbage collection. A stale index row never expires a renewed record.
 
-use super::{Context, Plan, TokenError, revoke::end_expired};
+use super::{Context, Plan, TokenError, revoke::expire_tree};
 use crate::{
     lease,
     random::Random,
@@ -14,7 +14,7 @@ use crate::{
 
 /// The number of records deleted in one expiration step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredCounts {
     /// Expired tokens.
     pub tokens: usize,
     /// Expired leases.
@@ -69,13 +69,13 @@ pub fn expire(
     context: Context<'_>,
     rows: &[Due],
     random: &mut dyn Random,
-) -> Result<Plan<Expired>, TokenError> {
-    let (mut txn, mut expired) = (Txn::default(), Expired::default());
+) -> Result<Plan<ExpiredCounts>, TokenError> {
+    let (mut txn, mut expired) = (Txn::default(), ExpiredCounts::default());
     for due in rows.iter().filter(|due| due.at <= context.now) {
-        let done = match &due.kind {
+        let counter = match &due.kind {
             DueKind::Token(hash) => match context.view.get::<Tokens>(hash)? {
                 Some(row) if row.value.expiry == Expiry::At(due.at) => {
-                    end_expired(context, &mut txn, row, random)?;
+                    expire_tree(context, &mut txn, row, random)?;
                     &mut expired.tokens
                 }
                 _ => &mut expired.stale,
@@ -90,19 +90,19 @@ pub fn expire(
             DueKind::Lease(key) => match context.view.get::<Leases>(key)? {
                 Some(row) if row.value.expires == due.at => {
                     // A prefix revocation may have terminated the lease before it expired.
-                    let kind = match context.revocations.kill_lease(key, row.create_revision) {
+                    let kind = match context.revocations.revokes_lease(key, row.create_revision) {
                         true => EventKind::Revoked,
                         false => EventKind::Expired,
                     };
-                    let ended = lease::Ended::new(kind, context.now);
-                    lease::remove(context.view.barrier(), &mut txn, &row, ended);
+                    let termination = lease::Termination::new(kind, context.now);
+                    lease::remove(context.view.barrier(), &mut txn, &row, termination);
                     expired.credentials += usize::from(row.value.credential.is_some());
                     &mut expired.leases
                 }
                 _ => &mut expired.stale,
             },
         };
-        *done += 1;
+        *counter += 1;
         txn.delete::<TimeIndex>(due);
     }
     Ok(Plan {

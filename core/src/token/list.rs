@@ -1,18 +1,18 @@
 //! Lists tokens in bounded pages. Batch tokens are not stored, so they are not listed. Read-only.
 
-use super::{ListTokens, Permit, TokenError, TokenInfo, entry::live};
+use super::{ListTokens, Permit, TokenError, TokenInfo, entry::find_by_hash};
 use crate::{
     barrier::AccessorHash,
     state::{Accessors, key_of, range_of, successor},
     types::{
         PolicyName, RoleName, UnixMillis,
-        limits::{PAGE_ROWS_MAX, TOKENS_LOOKED_AT_MAX},
+        limits::{PAGE_ROWS_MAX, TOKENS_SCANNED_MAX},
     },
 };
 
 /// Criteria for listing tokens. A token must match all fields that are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Filter {
+pub struct TokenFilter {
     /// The token was created with this role.
     pub role: Option<RoleName>,
     /// The token has this policy.
@@ -22,12 +22,12 @@ pub struct Filter {
     /// Whether the token is an orphan.
     pub orphan: Option<bool>,
     /// The token expires before this time.
-    pub ends_before: Option<UnixMillis>,
+    pub expires_before: Option<UnixMillis>,
 }
 
-impl Filter {
-    pub(super) fn admits(&self, token: &TokenInfo) -> bool {
-        let ends = |before: UnixMillis| token.expiry.at().is_some_and(|at| at < before);
+impl TokenFilter {
+    pub(super) fn matches(&self, token: &TokenInfo) -> bool {
+        let expires_earlier = |before: UnixMillis| token.expiry.at().is_some_and(|at| at < before);
         (self.role.is_none() || self.role == token.role)
             && self
                 .policy
@@ -35,13 +35,13 @@ impl Filter {
                 .is_none_or(|name| token.policies.contains(name))
             && token.display_name.as_str().starts_with(&self.name_prefix)
             && self.orphan.is_none_or(|orphan| orphan == token.orphan)
-            && self.ends_before.is_none_or(ends)
+            && self.expires_before.is_none_or(expires_earlier)
     }
 }
 
 /// A page of tokens.
 #[derive(Clone, Debug)]
-pub struct Listing {
+pub struct TokenPage {
     /// The valid tokens on this page, in storage order. A page can be empty even if it is not the
     /// last.
     pub tokens: Vec<TokenInfo>,
@@ -53,17 +53,17 @@ pub struct Listing {
 /// bounded, however few of them match.
 pub fn list(
     permit: &Permit<'_, ListTokens>,
-    filter: &Filter,
+    filter: &TokenFilter,
     after: Option<&AccessorHash>,
     limit: usize,
-) -> Result<Listing, TokenError> {
+) -> Result<TokenPage, TokenError> {
     let context = permit.context;
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     let (mut start, end) = range_of::<Accessors>(&[]);
     if let Some(after) = after {
         start = successor(&key_of::<Accessors>(after));
     }
-    let (mut tokens, mut looked_at) = (Vec::new(), 0);
+    let (mut tokens, mut scanned) = (Vec::new(), 0);
     loop {
         // Read no more rows than still fit, so that no scanned token is dropped from the page.
         let rows = limit - tokens.len();
@@ -71,22 +71,22 @@ pub fn list(
             .view
             .scan::<Accessors>((start.clone(), end.clone()), rows)?;
         let Some(last) = found.last().map(|row| row.key) else {
-            return Ok(Listing { tokens, next: None });
+            return Ok(TokenPage { tokens, next: None });
         };
-        looked_at += found.len();
+        scanned += found.len();
         let is_end = found.len() < rows;
         for row in found {
-            if let Some(entry) = live(context, &row.value.token)? {
+            if let Some(entry) = find_by_hash(context, &row.value.token)? {
                 let token = TokenInfo::new(&entry, None, context.now);
-                tokens.extend(Some(token).filter(|token| filter.admits(token)));
+                tokens.extend(Some(token).filter(|token| filter.matches(token)));
             }
         }
         if is_end {
-            return Ok(Listing { tokens, next: None });
+            return Ok(TokenPage { tokens, next: None });
         }
-        if tokens.len() >= limit || looked_at >= TOKENS_LOOKED_AT_MAX {
+        if tokens.len() >= limit || scanned >= TOKENS_SCANNED_MAX {
             let next = Some(last);
-            return Ok(Listing { tokens, next });
+            return Ok(TokenPage { tokens, next });
         }
         start = successor(&key_of::<Accessors>(&last));
     }

@@ -4,11 +4,11 @@
 use std::num::NonZeroU32;
 
 use super::{
-    Context, CreatedToken, Permit, Plan, Precondition, Renew, RequestedTtls, TokenError, TokenType,
-    TtlConfig,
-    create::{check_assignable, kind_of, life, plan},
+    Context, CreatedToken, Permit, Plan, Renew, RequestedTtls, TokenError, TokenPrecondition,
+    TokenType, TtlConfig,
+    create::{check_assignable, initial_ttl, plan, resolve_token_type},
     lookup::resolve,
-    ttl::least,
+    ttl::min_ttl,
 };
 use crate::{
     identity,
@@ -43,7 +43,7 @@ pub struct TokenParams {
     pub bound_cidrs: Cidrs,
     /// Whether the login may come from outside `bound_cidrs`, for clients that log in on behalf of
     /// another machine.
-    pub given_anywhere: bool,
+    pub login_from_any_address: bool,
     /// The token's metadata.
     pub meta: Meta,
     /// The entity alias's metadata, which policy templates can refer to.
@@ -65,7 +65,7 @@ impl Default for TokenParams {
             num_uses: None,
             token_type: None,
             bound_cidrs: Cidrs::default(),
-            given_anywhere: false,
+            login_from_any_address: false,
             meta: Meta::default(),
             alias_meta: Meta::default(),
             renewable: true,
@@ -97,52 +97,53 @@ pub fn login(
     mount: &MountRecord,
     path: &str,
     alias: &str,
-    mut terms: TokenParams,
+    mut params: TokenParams,
     renewal: Vec<u8>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
     let mut txn = Txn::default();
-    let meta = std::mem::take(&mut terms.alias_meta);
+    let meta = std::mem::take(&mut params.alias_meta);
     let entity = identity::log_in(context, &mut txn, mount, alias, meta, random)?;
-    let is_near = terms.given_anywhere || terms.bound_cidrs.admit(context.remote);
-    if entity.disabled || !is_near {
+    let address_allowed =
+        params.login_from_any_address || params.bound_cidrs.allows(context.remote);
+    if entity.disabled || !address_allowed {
         return Err(TokenError::WrongCredentials);
     }
-    let kind = kind_of(terms.token_type, mount.token_type);
+    let kind = resolve_token_type(params.token_type, mount.token_type);
     let is_service = kind == TokenType::Service;
-    if terms.num_uses.is_some() && !is_service {
+    if params.num_uses.is_some() && !is_service {
         return Err(TokenError::argument(
             "num_uses",
             "batch tokens cannot have a use limit",
         ));
     }
-    let policies = policies(&terms)?;
-    let asked = RequestedTtls {
-        ttl: TtlRequest::new(terms.ttl),
-        explicit_max: TtlRequest::new(terms.explicit_max_ttl),
-        period: TtlRequest::new(terms.period),
+    let policies = policies(&params)?;
+    let requested = RequestedTtls {
+        ttl: TtlRequest::new(params.ttl),
+        explicit_max: TtlRequest::new(params.explicit_max_ttl),
+        period: TtlRequest::new(params.period),
         root: false,
     };
-    let bounds = bounds(context, mount, terms.max_ttl);
-    let life = life(&bounds, kind, asked, context.now);
+    let bounds = bounds(context, mount, params.max_ttl);
+    let life = initial_ttl(&bounds, kind, requested, context.now);
     let record = TokenRecord {
         accessor: is_service.then(|| Accessor::issue(random)),
         ancestors: Vec::new(),
         policies,
         path: source_path(path, alias),
-        display_name: DisplayName::for_login(mount.path.as_str(), &terms.display_name),
-        meta: terms.meta,
-        uses_left: terms.num_uses,
+        display_name: DisplayName::for_login(mount.path.as_str(), &params.display_name),
+        meta: params.meta,
+        uses_left: params.num_uses,
         created: context.now,
         expiry: life.expiry,
         creation_ttl: life.ttl,
-        explicit_max_ttl: asked.explicit_max.asked().filter(|_| is_service),
-        period: asked.period.asked().filter(|_| is_service),
-        renewable: terms.renewable && is_service,
+        explicit_max_ttl: requested.explicit_max.requested().filter(|_| is_service),
+        period: requested.period.requested().filter(|_| is_service),
+        renewable: params.renewable && is_service,
         last_renewal: None,
         last_increment: None,
         role: None,
-        bound_cidrs: terms.bound_cidrs,
+        bound_cidrs: params.bound_cidrs,
         entity: Some(entity.id),
         login: is_service.then(|| LoginRecord {
             mount: mount.id,
@@ -150,14 +151,14 @@ pub fn login(
             renewal: Secret::new(renewal),
         }),
     };
-    let made = plan(context, None, record, Some(entity), life.warnings, random)?;
-    txn.append(made.txn);
-    Ok(Plan { txn, ..made })
+    let issued = plan(context, None, record, Some(entity), life.warnings, random)?;
+    txn.append(issued.txn);
+    Ok(Plan { txn, ..issued })
 }
 
 /// Returns the token's policies, adding `default` unless it is to be omitted.
-fn policies(terms: &TokenParams) -> Result<PolicySet, TokenError> {
-    let policies = terms.policies.clone();
+fn policies(params: &TokenParams) -> Result<PolicySet, TokenError> {
+    let policies = params.policies.clone();
     if policies.is_root() {
         return Err(TokenError::argument(
             "policies",
@@ -165,7 +166,7 @@ fn policies(terms: &TokenParams) -> Result<PolicySet, TokenError> {
         ));
     }
     check_assignable(&policies)?;
-    if terms.no_default_policy {
+    if params.no_default_policy {
         return Ok(policies);
     }
     let policies = policies.with_default();
@@ -174,12 +175,14 @@ fn policies(terms: &TokenParams) -> Result<PolicySet, TokenError> {
 
 /// Returns the mount's default and max TTLs, capped at the auth method's maximum.
 fn bounds(context: Context<'_>, mount: &MountRecord, max: Option<Ttl>) -> TtlConfig {
-    mount.bounds(context.ttl).at_most(TtlRequest::new(max))
+    mount
+        .effective_ttls(context.ttl)
+        .capped_at(TtlRequest::new(max))
 }
 
 /// Returns the login that issued the token to be renewed, if any. Its auth method must be consulted
 /// before the renewal.
-pub fn login_of(permit: &Permit<'_, Renew>) -> Result<Option<LoginRecord>, TokenError> {
+pub fn login_to_renew(permit: &Permit<'_, Renew>) -> Result<Option<LoginRecord>, TokenError> {
     let found = resolve(permit.context, &permit.caller, &permit.action.0)?;
     let (entry, _) = found.ok_or(TokenError::NotFound)?;
     Ok(entry.record.login)
@@ -188,31 +191,31 @@ pub fn login_of(permit: &Permit<'_, Renew>) -> Result<Option<LoginRecord>, Token
 /// Returns the TTL limits for renewing a login's token, and its record with the auth method's
 /// current TTLs. `current_params` is the auth method's result, or `None` if the user no longer
 /// exists.
-pub(super) fn renewed(
+pub(super) fn renewal_terms(
     context: Context<'_>,
     record: &TokenRecord,
     login: &LoginRecord,
-    verdict: Option<TokenParams>,
+    current_params: Option<TokenParams>,
 ) -> Result<(TtlConfig, TokenRecord), TokenError> {
-    let mounts = context.cache.mounts.of(context.view)?;
+    let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     let mount = mounts.find(|mount| mount.id == login.mount);
-    let (Some(mount), Some(terms)) = (mount, verdict) else {
-        return Err(Precondition::NoLogin.into());
+    let (Some(mount), Some(params)) = (mount, current_params) else {
+        return Err(TokenPrecondition::NoLogin.into());
     };
     // Ignore `default`, which may have been added at login.
-    if terms.policies.without_default() != record.policies.clone().without_default() {
-        return Err(Precondition::PoliciesChanged.into());
+    if params.policies.without_default() != record.policies.clone().without_default() {
+        return Err(TokenPrecondition::PoliciesChanged.into());
     }
-    let asked = |ttl| TtlRequest::new(ttl).asked();
+    let nonzero = |ttl| TtlRequest::new(ttl).requested();
     let record = TokenRecord {
-        creation_ttl: asked(terms.ttl),
-        explicit_max_ttl: least(record.explicit_max_ttl, asked(terms.explicit_max_ttl)),
-        period: asked(terms.period),
-        renewable: record.renewable && terms.renewable,
+        creation_ttl: nonzero(params.ttl),
+        explicit_max_ttl: min_ttl(record.explicit_max_ttl, nonzero(params.explicit_max_ttl)),
+        period: nonzero(params.period),
+        renewable: record.renewable && params.renewable,
         ..record.clone()
     };
-    Ok((bounds(context, mount, terms.max_ttl), record))
+    Ok((bounds(context, mount, params.max_ttl), record))
 }
 
 #[cfg(test)]

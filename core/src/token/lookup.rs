@@ -1,8 +1,8 @@
 //! Token lookup. Read-only.
 
 use super::{
-    Caller, Context, Entry, Lookup, Permit, Target, TokenError, TokenType,
-    entry::{find, live},
+    CallerToken, Context, Lookup, Permit, TokenEntry, TokenError, TokenTarget, TokenType,
+    entry::{find, find_by_hash},
 };
 use crate::{
     state::Accessors,
@@ -63,7 +63,7 @@ pub struct TokenInfo {
 }
 
 impl TokenInfo {
-    pub(super) fn new(entry: &Entry, id: Option<TokenId>, now: UnixMillis) -> Self {
+    pub(super) fn new(entry: &TokenEntry, id: Option<TokenId>, now: UnixMillis) -> Self {
         let record = entry.record.clone();
         Self {
             id,
@@ -92,9 +92,9 @@ impl TokenInfo {
     }
 
     /// Returns the details of the caller's own token.
-    pub fn of_caller(caller: &Caller, now: UnixMillis) -> Self {
+    pub fn for_caller(caller: &CallerToken, now: UnixMillis) -> Self {
         let info = Self::new(&caller.entry, Some(TokenId::clone(&caller.id)), now);
-        if caller.spent {
+        if caller.last_use {
             Self {
                 num_uses: -1,
                 ..info
@@ -108,13 +108,13 @@ impl TokenInfo {
 /// Looks up one token.
 pub fn lookup(permit: &Permit<'_, Lookup>) -> Result<TokenInfo, TokenError> {
     let context = permit.context;
-    if let Target::Caller = permit.action.0 {
-        return Ok(TokenInfo::of_caller(&permit.caller, context.now));
+    if let TokenTarget::Caller = permit.action.0 {
+        return Ok(TokenInfo::for_caller(&permit.caller, context.now));
     }
     let (entry, id) =
         resolve(context, &permit.caller, &permit.action.0)?.ok_or(TokenError::NotFound)?;
-    if permit.caller.spent && entry.hash == permit.caller.entry.hash {
-        let info = TokenInfo::of_caller(&permit.caller, context.now);
+    if permit.caller.last_use && entry.hash == permit.caller.entry.hash {
+        let info = TokenInfo::for_caller(&permit.caller, context.now);
         return Ok(TokenInfo { id, ..info });
     }
     Ok(TokenInfo::new(&entry, id, context.now))
@@ -126,8 +126,8 @@ pub fn lookup(permit: &Permit<'_, Lookup>) -> Result<TokenInfo, TokenError> {
 /// Fails if there is no such token or the state cannot be read.
 pub(crate) fn lookup_target<A>(
     permit: &Permit<'_, A>,
-    target: &Target,
-) -> Result<Entry, TokenError> {
+    target: &TokenTarget,
+) -> Result<TokenEntry, TokenError> {
     let found = resolve(permit.context, &permit.caller, target)?;
     Ok(found.ok_or(TokenError::NotFound)?.0)
 }
@@ -135,21 +135,21 @@ pub(crate) fn lookup_target<A>(
 /// Returns the valid token that a request targets, and its ID if the caller knows it.
 pub(super) fn resolve(
     context: Context<'_>,
-    caller: &Caller,
-    target: &Target,
-) -> Result<Option<(Entry, Option<TokenId>)>, TokenError> {
+    caller: &CallerToken,
+    target: &TokenTarget,
+) -> Result<Option<(TokenEntry, Option<TokenId>)>, TokenError> {
     let barrier = context.view.barrier();
     let (hash, id) = match target {
-        Target::Caller => (caller.entry.hash, Some(TokenId::clone(&caller.id))),
-        Target::Id(id) if id.is_batch() => {
+        TokenTarget::Caller => (caller.entry.hash, Some(TokenId::clone(&caller.id))),
+        TokenTarget::Id(id) if id.is_batch() => {
             let found = find(context, id)?;
             return Ok(found.map(|entry| (entry, Some(id.clone()))));
         }
-        Target::Id(id) => (barrier.token_hash(id), Some(id.clone())),
-        Target::Accessor(accessor) => {
+        TokenTarget::Id(id) => (barrier.token_hash(id), Some(id.clone())),
+        TokenTarget::Accessor(accessor) => {
             // If the caller has just spent a use, its entry is newer than the stored row.
-            if caller.paid && caller.entry.record.accessor.as_ref() == Some(accessor) {
-                return Ok(Some((Entry::clone(&caller.entry), None)));
+            if caller.use_counted && caller.entry.record.accessor.as_ref() == Some(accessor) {
+                return Ok(Some((TokenEntry::clone(&caller.entry), None)));
             }
             match context
                 .view
@@ -161,7 +161,7 @@ pub(super) fn resolve(
         }
     };
     if hash == caller.entry.hash && (caller.is_current_in(context) || caller.entry.is_batch()) {
-        return Ok(Some((Entry::clone(&caller.entry), id)));
+        return Ok(Some((TokenEntry::clone(&caller.entry), id)));
     }
-    Ok(live(context, &hash)?.map(|entry| (entry, id)))
+    Ok(find_by_hash(context, &hash)?.map(|entry| (entry, id)))
 }

@@ -33,36 +33,37 @@ mod tuning;
 
 pub(crate) use authorize::is_allowed;
 pub use authorize::{
-    Action, Administer, Create, CreatePath, ListTokens, Lookup, Permit, Renew, RequiredAccess,
-    Revoke, RevokeOrphan, Shares, Step, Target, allowed, authorize, authorize_with, may_be_allowed,
+    Action, Administer, Create, CreatePath, ListTokens, Lookup, Permit, QuorumStep, Renew,
+    RequiredAccess, Revoke, RevokeOrphan, ShareKind, TokenTarget, allowed, authorize,
+    authorize_with, may_be_allowed,
 };
-pub(crate) use batch::{lives as batch_lives, owner_of as batch_owner_of};
-pub use cleanup::{Cursor, Progress, clean_up, clean_up_some, sweep_marker};
-pub use cleanup_queue::{clean_up_cubbyhole, next_leftover};
+pub(crate) use batch::{is_valid as batch_lives, to_owner as batch_owner_of};
+pub use cleanup::{TreeCursor, TreeProgress, clean_up, clean_up_some, sweep_marker};
+pub use cleanup_queue::{clean_up_cubbyhole, next_cleanup_task};
 pub(crate) use create::plan as issue;
 pub use create::{CreateRequest, CreatedToken, TokenType, create, create_root};
 pub use denial::Denial;
-pub use entry::{Caller, Entry, identify, top_of};
-pub(crate) use entry::{Handle, find, live};
-pub use error::{Denied, ErrorKind, Precondition, TokenError};
-pub use expire::{Expired, due, expire, next_due, trim};
-pub use list::{Filter, Listing, list};
-pub use login::{TokenParams, login, login_of};
+pub use entry::{CallerToken, TokenEntry, identify, top_ancestor};
+pub(crate) use entry::{TokenHandle, find, find_by_hash};
+pub use error::{ErrorKind, MissingPrivilege, TokenError, TokenPrecondition};
+pub use expire::{ExpiredCounts, due, expire, next_due, trim};
+pub use list::{TokenFilter, TokenPage, list};
+pub use login::{TokenParams, login, login_to_renew};
 pub(crate) use lookup::lookup_target;
 pub use lookup::{TokenInfo, lookup};
-pub use path_revocation::{PathCursor, PathProgress, clean_up_path, look_at_old_paths};
-pub(crate) use path_revocation::{makes_tokens, revoke_path};
-pub use renew::{Renewed, renew};
+pub use path_revocation::{PathCursor, PathProgress, clean_up_path, queue_old_path_tombstones};
+pub(crate) use path_revocation::{issues_tokens, revoke_path};
+pub use renew::{RenewedToken, renew};
 pub use revocations::Revocations;
-pub use revoke::{Revoked, revoke, revoke_orphan};
+pub use revoke::{RevokeOutcome, revoke, revoke_orphan};
 pub use role::{
     ManageRoles, RoleChange, RoleNames, delete_role, list_roles, read_role, role_exists, write_role,
 };
 pub use role_policies::matches_glob;
 pub use spend::spend_use;
-pub use tidy::{Tidy, pending};
-pub(crate) use token_lease::{end as end_token, key_of_token_lease, lease_id_of};
-pub use tree::{Branch, Place, tree};
+pub use tidy::{TidyAction, pending};
+pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as end_token};
+pub use tree::{TokenTreePage, TreePosition, tree};
 pub(crate) use ttl::{RequestedTtls, extend, grant};
 pub use ttl::{TtlConfig, TtlConfigError};
 pub(crate) use tuning::tuning;
@@ -91,7 +92,7 @@ pub struct Context<'a> {
     /// Cluster time.
     pub now: UnixMillis,
     /// The request's parameters, for policies with parameter constraints.
-    pub sent: &'a dyn RequestParameters,
+    pub parameters: &'a dyn RequestParameters,
     /// The client's address, if known, for tokens that are bound to CIDRs.
     pub remote: Option<IpAddr>,
     /// The TTL of the wrapping token, if the response is to be wrapped. A policy may require

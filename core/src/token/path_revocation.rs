@@ -10,9 +10,9 @@
 //! revocation.
 
 use super::{
-    Context, Entry, Plan, TokenError,
+    Context, Plan, TokenEntry, TokenError,
     create::ROOT_PATH,
-    revoke::{end_tree, tell},
+    revoke::{emit_termination, revoke_tree},
 };
 use crate::{
     barrier::NameChain,
@@ -32,14 +32,14 @@ use crate::{
 const AUTH: &str = "auth";
 
 /// Returns whether tokens can be issued under a path.
-pub(crate) fn makes_tokens(path: &Path) -> bool {
+pub(crate) fn issues_tokens(path: &Path) -> bool {
     path.segments().next() == Some(AUTH)
 }
 
 /// Returns whether a path tombstone revokes a token issued at `path` at revision `created`. The
 /// tombstone keys enter the read set. Root tokens from init and generate-root are exempt, so that
 /// operators keep access after revoking everyone else.
-pub(super) fn path_killed(
+pub(super) fn is_revoked_by_path(
     context: Context<'_>,
     path: &str,
     created: u64,
@@ -49,11 +49,11 @@ pub(super) fn path_killed(
     }
     let view = context.view;
     // A token newer than the latest path revocation needs no lookups.
-    let may_be = context.revocations.may_kill_by_path(created);
+    let may_be_revoked = context.revocations.may_revoke_by_path(created);
     for chain in view.barrier().name_chain(path.split('/')).prefixes() {
         // Depend only on these rows, so that revocations of other paths cause no conflict.
-        view.note::<TokenPathTombstones>(&chain);
-        if may_be {
+        view.depend_on::<TokenPathTombstones>(&chain);
+        if may_be_revoked {
             let tombstone = view.peek_revision::<TokenPathTombstones>(&chain)?;
             if tombstone.is_some_and(|at| created <= at) {
                 return Ok(true);
@@ -91,7 +91,7 @@ pub(crate) fn revoke_path(
 /// Checks the next `limit` path tombstones after `after`, and queues those past their retention
 /// time for a final cleanup, which deletes them. Responds with the last path checked, or `None` if
 /// there was none.
-pub fn look_at_old_paths(
+pub fn queue_old_path_tombstones(
     context: Context<'_>,
     after: Option<&NameChain>,
     limit: usize,
@@ -103,7 +103,7 @@ pub fn look_at_old_paths(
     let start = successor(&key_of::<TokenPathTombstones>(&after));
     let rows = view.peek::<TokenPathTombstones>((start, end), limit)?;
     for row in &rows {
-        if kept_until(row) <= context.now {
+        if retained_until(row) <= context.now {
             txn.insert_plain::<CleanupQueue>(&CleanupTask::Path(row.key.clone()), &())?;
         }
     }
@@ -113,7 +113,7 @@ pub fn look_at_old_paths(
     })
 }
 
-fn kept_until(tombstone: &Row<TokenPathTombstones>) -> UnixMillis {
+fn retained_until(tombstone: &Row<TokenPathTombstones>) -> UnixMillis {
     let keep_ms = BATCH_TTL_SECONDS_MAX * 1_000 + TOKEN_PATH_TOMBSTONE_MARGIN_MS;
     tombstone.value.saturating_add_ms(keep_ms)
 }
@@ -125,21 +125,21 @@ pub struct PathCursor {
     /// Revision of the tombstone that this pass cleans up.
     revision: u64,
     /// The last row visited.
-    place: Place,
+    position: Position,
     /// Whether this pass has found a revoked record.
     found: bool,
 }
 
 /// The phase of a pass, and the last row visited in it.
 #[derive(Clone, Debug)]
-enum Place {
+enum Position {
     /// Stored tokens, which are processed first.
     Tokens(Option<NameChain>),
     /// Leases of batch tokens.
     Leases(Option<(NameChain, NameChain)>),
 }
 
-impl Default for Place {
+impl Default for Position {
     fn default() -> Self {
         Self::Tokens(None)
     }
@@ -180,32 +180,33 @@ pub fn clean_up_path(
             ..PathCursor::default()
         };
     }
-    let step = Step {
+    let step = CleanupStep {
         context,
         path,
         tombstone,
         limit,
     };
-    let (next, found) = match &cursor.place {
-        Place::Tokens(after) => {
-            let page = step.end_tokens(&mut txn, after.as_ref(), random)?;
-            let next = page.0.map(|last| Place::Tokens(Some(last)));
-            (Some(next.unwrap_or(Place::Leases(None))), page.1)
+    let (next, found) = match &cursor.position {
+        Position::Tokens(after) => {
+            let page = step.revoke_tokens(&mut txn, after.as_ref(), random)?;
+            let next = page.0.map(|last| Position::Tokens(Some(last)));
+            (Some(next.unwrap_or(Position::Leases(None))), page.1)
         }
-        Place::Leases(after) => {
+        Position::Leases(after) => {
             let after = after.as_ref();
-            let page = lease::clear_of_batch(context, &mut txn, path, tombstone, after, limit)?;
-            (page.0.map(|last| Place::Leases(Some(last))), page.1)
+            let page =
+                lease::delete_batch_token_leases(context, &mut txn, path, tombstone, after, limit)?;
+            (page.0.map(|last| Position::Leases(Some(last))), page.1)
         }
     };
     cursor.found |= found;
     let response = match (next, cursor.found) {
-        (Some(place), _) => PathProgress::More(PathCursor { place, ..cursor }),
+        (Some(position), _) => PathProgress::More(PathCursor { position, ..cursor }),
         // Verify with another pass: nothing may remain when the tombstone is deleted.
         (None, true) => PathProgress::More(PathCursor::default()),
         (None, false) => {
             txn.delete::<CleanupQueue>(&CleanupTask::Path(path.clone()));
-            if kept_until(&row) <= context.now {
+            if retained_until(&row) <= context.now {
                 txn.delete::<TokenPathTombstones>(path);
             }
             PathProgress::Done
@@ -215,17 +216,17 @@ pub fn clean_up_path(
 }
 
 /// The parameters of one cleanup step.
-struct Step<'a> {
+struct CleanupStep<'a> {
     context: Context<'a>,
     path: &'a NameChain,
     tombstone: u64,
     limit: usize,
 }
 
-impl Step<'_> {
+impl CleanupStep<'_> {
     /// Revokes the next stored tokens that the path tombstone covers. Returns the last row visited,
     /// if any, and whether any token was revoked.
-    fn end_tokens(
+    fn revoke_tokens(
         &self,
         txn: &mut Txn,
         after: Option<&NameChain>,
@@ -246,12 +247,12 @@ impl Step<'_> {
                 continue;
             };
             // Conflict with a concurrent revocation, which emits the token's event itself.
-            view.note::<Tombstones>(&hash);
+            view.depend_on::<Tombstones>(&hash);
             let created = token.create_revision;
-            let dead_anyway = context.revocations.kill(&hash, &[], created);
-            if created <= self.tombstone && !dead_anyway {
-                end_tree(context, txn, &hash, &token.value, created, random)?;
-                let entry = Entry {
+            let already_revoked = context.revocations.revokes_token(&hash, &[], created);
+            if created <= self.tombstone && !already_revoked {
+                revoke_tree(context, txn, &hash, &token.value, created, random)?;
+                let entry = TokenEntry {
                     hash,
                     ancestors: token.value.ancestors.clone(),
                     record: token.value,
@@ -259,7 +260,7 @@ impl Step<'_> {
                     parent: None,
                     entity: None,
                 };
-                tell(context, txn, EventKind::Revoked, &entry);
+                emit_termination(context, txn, EventKind::Revoked, &entry);
                 found = true;
             }
         }

@@ -1,11 +1,11 @@
 //! Token renewal. The new expiry time is measured from now. A terminated token is never revived.
 
 use super::{
-    Context, Permit, Plan, Precondition, Renew, TokenError, TokenInfo,
-    login::{TokenParams, renewed},
+    Context, Permit, Plan, Renew, TokenError, TokenInfo, TokenPrecondition,
+    login::{TokenParams, renewal_terms},
     lookup::resolve,
     role,
-    ttl::{least, renewal},
+    ttl::{min_ttl, renewal},
     tuning::bounds,
 };
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 
 /// A renewed token.
 #[derive(Clone, Debug)]
-pub struct Renewed {
+pub struct RenewedToken {
     /// The token, with its new expiry time.
     pub info: TokenInfo,
     /// Warnings about differences between the request and the renewal.
@@ -27,20 +27,20 @@ pub struct Renewed {
 /// method's current settings for it.
 pub fn renew(
     permit: &Permit<'_, Renew>,
-    verdict: Option<TokenParams>,
+    current_params: Option<TokenParams>,
     random: &mut dyn Random,
-) -> Result<Plan<Renewed>, TokenError> {
+) -> Result<Plan<RenewedToken>, TokenError> {
     let context = permit.context;
     let Renew(target, increment) = &permit.action;
     let (mut entry, id) = resolve(context, &permit.caller, target)?.ok_or(TokenError::NotFound)?;
-    if permit.caller.spent && entry.hash == permit.caller.entry.hash {
-        return Err(Precondition::LastUse.into());
+    if permit.caller.last_use && entry.hash == permit.caller.entry.hash {
+        return Err(TokenPrecondition::LastUse.into());
     }
     if entry.is_batch() {
-        return Err(Precondition::BatchRenewal.into());
+        return Err(TokenPrecondition::BatchRenewal.into());
     }
     let (bounds, terms) = match &entry.record.login {
-        Some(login) => renewed(context, &entry.record, login, verdict)?,
+        Some(login) => renewal_terms(context, &entry.record, login, current_params)?,
         None => (bounds(context)?, with_role(context, &entry.record)?),
     };
     let (expiry, warnings) = renewal(&bounds, &terms, *increment, context.now)?;
@@ -58,12 +58,12 @@ pub fn renew(
     }
     entry.record.expiry = expiry;
     entry.record.last_renewal = Some(context.now);
-    entry.record.last_increment = increment.asked().or(entry.record.last_increment);
+    entry.record.last_increment = increment.requested().or(entry.record.last_increment);
     let info = TokenInfo::new(&entry, id, context.now);
     txn.update::<Tokens>(barrier, &entry.into_row(), random)?;
     Ok(Plan {
         txn,
-        response: Renewed { info, warnings },
+        response: RenewedToken { info, warnings },
     })
 }
 
@@ -73,10 +73,10 @@ fn with_role(context: Context<'_>, record: &TokenRecord) -> Result<TokenRecord, 
     let mut record = record.clone();
     if let Some(name) = &record.role {
         let role = role::load(context.view, name)?
-            .ok_or(Precondition::NoRole)?
+            .ok_or(TokenPrecondition::NoRole)?
             .value;
-        record.period = least(record.period, role.period);
-        record.explicit_max_ttl = least(record.explicit_max_ttl, role.explicit_max_ttl);
+        record.period = min_ttl(record.period, role.period);
+        record.explicit_max_ttl = min_ttl(record.explicit_max_ttl, role.explicit_max_ttl);
     }
     Ok(record)
 }

@@ -36,7 +36,7 @@ pub struct Revocations {
 }
 
 /// A parsed key of one of the tracked tables.
-enum Entry {
+enum TrackedKey {
     Tombstone(TokenHash),
     Marker(TokenHash),
     Prefix(NameChain),
@@ -68,12 +68,12 @@ impl Revocations {
     }
 
     /// Returns whether a change to this key affects the set.
-    pub fn concerns(key: &[u8]) -> bool {
-        entry(key).is_some()
+    pub fn tracks_key(key: &[u8]) -> bool {
+        parse_key(key).is_some()
     }
 
     /// Returns whether deleting this range affects the set.
-    pub fn concerns_range(start: &[u8], end: &[u8]) -> bool {
+    pub fn tracks_range(start: &[u8], end: &[u8]) -> bool {
         let last_path = last_path_key();
         tables()
             .iter()
@@ -83,22 +83,22 @@ impl Revocations {
 
     /// Applies a write of `key` at `revision`.
     pub fn put(&mut self, key: &[u8], revision: u64) {
-        match entry(key) {
-            Some(Entry::Tombstone(hash)) => self.tombstones.insert(hash, revision),
-            Some(Entry::Marker(hash)) => self.markers.insert(hash, revision),
-            Some(Entry::Prefix(chain)) => self.prefixes.insert(chain, revision),
-            Some(Entry::LastPath) => self.last_path.replace(revision),
+        match parse_key(key) {
+            Some(TrackedKey::Tombstone(hash)) => self.tombstones.insert(hash, revision),
+            Some(TrackedKey::Marker(hash)) => self.markers.insert(hash, revision),
+            Some(TrackedKey::Prefix(chain)) => self.prefixes.insert(chain, revision),
+            Some(TrackedKey::LastPath) => self.last_path.replace(revision),
             None => None,
         };
     }
 
     /// Applies a deletion of `key`.
     pub fn delete(&mut self, key: &[u8]) {
-        match entry(key) {
-            Some(Entry::Tombstone(hash)) => self.tombstones.remove(&hash),
-            Some(Entry::Marker(hash)) => self.markers.remove(&hash),
-            Some(Entry::Prefix(chain)) => self.prefixes.remove(&chain),
-            Some(Entry::LastPath) => self.last_path.take(),
+        match parse_key(key) {
+            Some(TrackedKey::Tombstone(hash)) => self.tombstones.remove(&hash),
+            Some(TrackedKey::Marker(hash)) => self.markers.remove(&hash),
+            Some(TrackedKey::Prefix(chain)) => self.prefixes.remove(&chain),
+            Some(TrackedKey::LastPath) => self.last_path.take(),
             None => None,
         };
     }
@@ -146,7 +146,7 @@ impl Revocations {
     }
 
     /// Returns whether a path tombstone could revoke a token created at this revision.
-    pub(super) fn may_kill_by_path(&self, created: u64) -> bool {
+    pub(super) fn may_revoke_by_path(&self, created: u64) -> bool {
         self.last_path.is_some_and(|at| created <= at)
     }
 
@@ -177,7 +177,7 @@ impl Revocations {
 
     /// Returns whether a prefix tombstone revokes a lease created at this revision. The lease's
     /// token must be checked separately.
-    pub(crate) fn kill_lease(&self, lease: &NameChain, created: u64) -> bool {
+    pub(crate) fn revokes_lease(&self, lease: &NameChain, created: u64) -> bool {
         let hit = |chain: NameChain| self.prefix(&chain).is_some_and(|at| created <= at);
         !self.prefixes.is_empty() && lease.prefixes().any(hit)
     }
@@ -189,16 +189,28 @@ impl Revocations {
 
     /// Returns whether a tombstone on the token or an ancestor revokes a token created at this
     /// revision.
-    pub(super) fn kill(&self, hash: &TokenHash, ancestors: &[TokenHash], created: u64) -> bool {
+    pub(super) fn revokes_token(
+        &self,
+        hash: &TokenHash,
+        ancestors: &[TokenHash],
+        created: u64,
+    ) -> bool {
         let hit = |hash: &TokenHash| self.tombstones.get(hash).is_some_and(|&at| created <= at);
         hit(hash) || ancestors.iter().any(hit)
     }
 
     /// Returns the ancestors that a token created at this revision still depends on: those below
     /// the last one with an applicable orphan marker.
-    pub(super) fn uncut<'a>(&self, ancestors: &'a [TokenHash], created: u64) -> &'a [TokenHash] {
-        let cut = |hash: &TokenHash| self.markers.get(hash).is_some_and(|&at| created <= at);
-        let from = ancestors.iter().rposition(cut).map_or(0, |last| last + 1);
+    pub(super) fn effective_ancestors<'a>(
+        &self,
+        ancestors: &'a [TokenHash],
+        created: u64,
+    ) -> &'a [TokenHash] {
+        let has_marker = |hash: &TokenHash| self.markers.get(hash).is_some_and(|&at| created <= at);
+        let from = ancestors
+            .iter()
+            .rposition(has_marker)
+            .map_or(0, |last| last + 1);
         ancestors.get(from..).unwrap_or_default()
     }
 }
@@ -233,14 +245,14 @@ fn remove_range<T: Table<Key: Ord + Hash>>(
 }
 
 /// Parses a key, if it belongs to one of the tracked tables.
-fn entry(key: &[u8]) -> Option<Entry> {
+fn parse_key(key: &[u8]) -> Option<TrackedKey> {
     let (&[tag, table], rest) = key.split_first_chunk::<2>()?;
     match table {
         _ if tag != TAG => None,
-        Tombstones::ID => TokenHash::from_slice(rest).map(Entry::Tombstone),
-        OrphanMarkers::ID => TokenHash::from_slice(rest).map(Entry::Marker),
-        PrefixTombstones::ID => NameChain::from_slice(rest).map(Entry::Prefix),
-        TokenPathTombstones::ID => rest.is_empty().then_some(Entry::LastPath),
+        Tombstones::ID => TokenHash::from_slice(rest).map(TrackedKey::Tombstone),
+        OrphanMarkers::ID => TokenHash::from_slice(rest).map(TrackedKey::Marker),
+        PrefixTombstones::ID => NameChain::from_slice(rest).map(TrackedKey::Prefix),
+        TokenPathTombstones::ID => rest.is_empty().then_some(TrackedKey::LastPath),
         _ => None,
     }
 }
@@ -261,28 +273,28 @@ mod tests {
     }
 
     #[test]
-    fn age_decides() {
+    fn tombstone_revokes_only_tokens_created_at_or_before_it() {
         let mut set = Revocations::default();
         set.put(&key_of::<Tombstones>(&hash(1)), 10);
         set.put(&key_of::<Tokens>(&hash(2)), 10);
-        assert!(set.kill(&hash(1), &[], 10));
-        assert!(!set.kill(&hash(1), &[], 11));
-        assert!(set.kill(&hash(3), &[hash(5), hash(1)], 9));
-        assert!(!set.kill(&hash(2), &[], 1));
+        assert!(set.revokes_token(&hash(1), &[], 10));
+        assert!(!set.revokes_token(&hash(1), &[], 11));
+        assert!(set.revokes_token(&hash(3), &[hash(5), hash(1)], 9));
+        assert!(!set.revokes_token(&hash(2), &[], 1));
         set.delete(&key_of::<Tombstones>(&hash(1)));
         assert_eq!(set, Revocations::default());
     }
 
     #[test]
-    fn a_cut_frees_from_what_lies_above() {
+    fn orphan_marker_detaches_descendants_from_higher_ancestors() {
         let mut set = Revocations::default();
         set.put(&key_of::<OrphanMarkers>(&hash(2)), 10);
         let chain = [hash(1), hash(2), hash(3)];
-        assert_eq!(set.uncut(&chain, 10), [hash(3)]);
-        assert_eq!(set.uncut(&chain, 11), chain);
-        assert_eq!(set.uncut(&chain[..2], 5), []);
+        assert_eq!(set.effective_ancestors(&chain, 10), [hash(3)]);
+        assert_eq!(set.effective_ancestors(&chain, 11), chain);
+        assert_eq!(set.effective_ancestors(&chain[..2], 5), []);
         set.put(&key_of::<OrphanMarkers>(&hash(3)), 12);
-        assert_eq!(set.uncut(&chain, 10), []);
+        assert_eq!(set.effective_ancestors(&chain, 10), []);
     }
 
     #[test]
@@ -298,33 +310,33 @@ mod tests {
         );
         assert_eq!(set.tombstones().collect::<Vec<_>>(), [&hash(1), &hash(4)]);
         assert_eq!(set.markers().count(), 4);
-        assert!(!Revocations::concerns(&key_of::<Tokens>(&hash(1))));
+        assert!(!Revocations::tracks_key(&key_of::<Tokens>(&hash(1))));
         let (start, end) = range_of::<Tombstones>(&[]);
-        assert!(Revocations::concerns_range(&start, &end));
+        assert!(Revocations::tracks_range(&start, &end));
         let (start, end) = range_of::<Tokens>(&[]);
-        assert!(!Revocations::concerns_range(&start, &end));
-        assert!(!Revocations::concerns(b""));
+        assert!(!Revocations::tracks_range(&start, &end));
+        assert!(!Revocations::tracks_key(b""));
     }
     #[test]
-    fn a_prefix_kills_what_lies_under_it_and_is_no_younger() {
+    fn prefix_tombstone_revokes_only_earlier_leases_under_it() {
         let chain = |names: &[u8]| {
             let hashes: Vec<u8> = names.iter().flat_map(|n| [*n; 16]).collect();
             NameChain::from_slice(&hashes).unwrap()
         };
         let mut set = Revocations::default();
         set.put(&key_of::<PrefixTombstones>(&chain(&[1, 2])), 10);
-        assert!(set.kill_lease(&chain(&[1, 2, 3]), 10));
-        assert!(set.kill_lease(&chain(&[1, 2]), 1));
-        assert!(!set.kill_lease(&chain(&[1, 2, 3]), 11));
-        assert!(!set.kill_lease(&chain(&[1, 3, 2]), 1));
-        assert!(!set.kill_lease(&chain(&[1]), 1));
+        assert!(set.revokes_lease(&chain(&[1, 2, 3]), 10));
+        assert!(set.revokes_lease(&chain(&[1, 2]), 1));
+        assert!(!set.revokes_lease(&chain(&[1, 2, 3]), 11));
+        assert!(!set.revokes_lease(&chain(&[1, 3, 2]), 1));
+        assert!(!set.revokes_lease(&chain(&[1]), 1));
         let (start, end) = range_of::<PrefixTombstones>(&[]);
         set.delete_range(&start, &end);
         assert_eq!(set, Revocations::default());
     }
 
     #[test]
-    fn the_next_one_comes_round() {
+    fn next_tombstone_wraps_around() {
         let mut set = Revocations::default();
         assert_eq!(set.next_tombstone(None), None);
         for n in 1..=3 {

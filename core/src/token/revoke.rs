@@ -2,32 +2,32 @@
 //! once it commits. Cleanup deletes the remaining records later.
 
 use super::{
-    Context, Entry, Permit, Plan, Precondition, Revoke, RevokeOrphan, Target, TokenError,
-    cleanup_queue::leave_cubbyhole, denial::WAY_BACK, entry::live, lookup::resolve,
-    token_lease::key_of_token_lease,
+    Context, Permit, Plan, Revoke, RevokeOrphan, TokenEntry, TokenError, TokenPrecondition,
+    TokenTarget, cleanup_queue::queue_cubbyhole_cleanup, denial::GENERATE_ROOT_HINT,
+    entry::find_by_hash, lookup::resolve, token_lease::key_of_token_lease,
 };
 use crate::{
     barrier::TokenHash,
     lease, quota,
     random::Random,
     state::{
-        About, Accessors, Due, DueKind, Event, EventKind, ExpirationHolds, Leases, LeasesByToken,
-        OrphanMarkers, ReadError, Row, TimeIndex, TokenChildren, TokenLeases, TokenRecord, Tokens,
-        Tombstones, Txn, View, key_of, range_of, successor,
+        Accessors, Due, DueKind, Event, EventKind, EventSubject, ExpirationHolds, Leases,
+        LeasesByToken, OrphanMarkers, ReadError, Row, TimeIndex, TokenChildren, TokenLeases,
+        TokenRecord, Tokens, Tombstones, Txn, View, key_of, range_of, successor,
     },
     types::{
         Expiry,
-        limits::{PAGE_ROWS_MAX, ROOT_TOKENS_LOOK_ROWS_MAX},
+        limits::{PAGE_ROWS_MAX, ROOT_TOKEN_SCAN_ROWS_MAX},
     },
 };
 
 /// Maximum number of leases to delete in the same transaction as their token. One expiration step
 /// handles 256 tokens and must stay below the transaction size limit.
-const LEASES_ENDED_AT_ONCE: usize = 4;
+const INLINE_LEASE_DELETIONS_MAX: usize = 4;
 
 /// The result of a token revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Revoked {
+pub struct RevokeOutcome {
     /// Whether the token existed. Revoking a missing token is not an error.
     pub found: bool,
     /// Warnings for the caller.
@@ -38,49 +38,53 @@ pub struct Revoked {
 pub fn revoke(
     permit: &Permit<'_, Revoke>,
     random: &mut dyn Random,
-) -> Result<Plan<Revoked>, TokenError> {
+) -> Result<Plan<RevokeOutcome>, TokenError> {
     let context = permit.context;
     let target = &permit.action.0;
     let mut txn = Txn::default();
     let mut warnings = Vec::new();
     let found = match resolve(context, &permit.caller, target)? {
         // A caller on its last use is already being revoked.
-        Some((entry, _)) if permit.caller.spent && entry.hash == permit.caller.entry.hash => true,
-        Some((entry, _)) if entry.is_batch() => return Err(Precondition::BatchRevocation.into()),
-        Some((entry, _)) => {
-            let (record, created) = (&entry.record, entry.created);
-            warnings.extend(last_root(context, &entry, true)?);
-            end_tree(context, &mut txn, &entry.hash, record, created, random)?;
-            tell(context, &mut txn, EventKind::Revoked, &entry);
+        Some((entry, _)) if permit.caller.last_use && entry.hash == permit.caller.entry.hash => {
             true
         }
-        None => end_held(context, &mut txn, target, random)?,
+        Some((entry, _)) if entry.is_batch() => {
+            return Err(TokenPrecondition::BatchRevocation.into());
+        }
+        Some((entry, _)) => {
+            let (record, created) = (&entry.record, entry.created);
+            warnings.extend(last_root_warning(context, &entry, true)?);
+            revoke_tree(context, &mut txn, &entry.hash, record, created, random)?;
+            emit_termination(context, &mut txn, EventKind::Revoked, &entry);
+            true
+        }
+        None => revoke_while_held(context, &mut txn, target, random)?,
     };
-    if !found && matches!(target, Target::Accessor(_)) {
+    if !found && matches!(target, TokenTarget::Accessor(_)) {
         warnings.push("no token has this accessor".to_owned());
     }
     Ok(Plan {
         txn,
-        response: Revoked { found, warnings },
+        response: RevokeOutcome { found, warnings },
     })
 }
 
 /// Terminates an expired token while expiration is held after a restore, because nothing else would
 /// revoke the credentials in its tree. Returns `false` if there is no hold or no such token.
-fn end_held(
+fn revoke_while_held(
     context: Context<'_>,
     txn: &mut Txn,
-    target: &Target,
+    target: &TokenTarget,
     random: &mut dyn Random,
 ) -> Result<bool, TokenError> {
     let (view, barrier) = (context.view, context.view.barrier());
-    if view.glance::<ExpirationHolds>(&())?.is_none() {
+    if view.peek_row::<ExpirationHolds>(&())?.is_none() {
         return Ok(false);
     }
     let hash = match target {
-        Target::Caller => return Ok(false),
-        Target::Id(id) => barrier.token_hash(id),
-        Target::Accessor(accessor) => {
+        TokenTarget::Caller => return Ok(false),
+        TokenTarget::Id(id) => barrier.token_hash(id),
+        TokenTarget::Accessor(accessor) => {
             match view.get::<Accessors>(&barrier.accessor_hash(accessor))? {
                 Some(row) => row.value.token,
                 None => return Ok(false),
@@ -90,27 +94,30 @@ fn end_held(
     let Some(row) = view.get::<Tokens>(&hash)? else {
         return Ok(false);
     };
-    view.note::<Tombstones>(&hash);
-    end_expired(context, txn, row, random)?;
+    view.depend_on::<Tombstones>(&hash);
+    expire_tree(context, txn, row, random)?;
     Ok(true)
 }
 
 /// Terminates the tree of an expired token, and emits its expiry event unless it was already
 /// revoked.
-pub(super) fn end_expired(
+pub(super) fn expire_tree(
     context: Context<'_>,
     txn: &mut Txn,
     row: Row<Tokens>,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     let created = row.create_revision;
-    end_tree(context, txn, &row.key, &row.value, created, random)?;
+    revoke_tree(context, txn, &row.key, &row.value, created, random)?;
     let ancestors = context
         .revocations
-        .uncut(&row.value.ancestors, created)
+        .effective_ancestors(&row.value.ancestors, created)
         .to_vec();
-    if !context.revocations.kill(&row.key, &ancestors, created) {
-        let entry = Entry {
+    if !context
+        .revocations
+        .revokes_token(&row.key, &ancestors, created)
+    {
+        let entry = TokenEntry {
             hash: row.key,
             record: row.value,
             created,
@@ -118,7 +125,7 @@ pub(super) fn end_expired(
             parent: None,
             entity: None,
         };
-        tell(context, txn, EventKind::Expired, &entry);
+        emit_termination(context, txn, EventKind::Expired, &entry);
     }
     Ok(())
 }
@@ -128,24 +135,26 @@ pub(super) fn end_expired(
 pub fn revoke_orphan(
     permit: &Permit<'_, RevokeOrphan>,
     random: &mut dyn Random,
-) -> Result<Plan<Revoked>, TokenError> {
+) -> Result<Plan<RevokeOutcome>, TokenError> {
     let context = permit.context;
     let (entry, _) =
         resolve(context, &permit.caller, &permit.action.0)?.ok_or(TokenError::NotFound)?;
     if entry.is_batch() {
-        return Err(Precondition::BatchRevocation.into());
+        return Err(TokenPrecondition::BatchRevocation.into());
     }
     let (view, mut txn) = (context.view, Txn::default());
     if has_children(view, &entry.hash)? || has_leases(view, &entry.hash)? {
         txn.insert::<OrphanMarkers>(view.barrier(), &entry.hash, &context.now, random)?;
     }
     remove(view, &mut txn, &entry.hash, &entry.record, entry.created)?;
-    tell(context, &mut txn, EventKind::Revoked, &entry);
+    emit_termination(context, &mut txn, EventKind::Revoked, &entry);
     Ok(Plan {
         txn,
-        response: Revoked {
+        response: RevokeOutcome {
             found: true,
-            warnings: last_root(context, &entry, false)?.into_iter().collect(),
+            warnings: last_root_warning(context, &entry, false)?
+                .into_iter()
+                .collect(),
         },
     })
 }
@@ -156,51 +165,61 @@ pub fn revoke_orphan(
 /// If another root token is found, it enters the read set, so that one of two concurrent
 /// revocations of the last two gets the warning. A warning adds nothing to the read set, so the
 /// revocation does not conflict with the cleanup of terminated root tokens.
-fn last_root(
+fn last_root_warning(
     context: Context<'_>,
-    ended: &Entry,
+    revoked: &TokenEntry,
     with_tree: bool,
 ) -> Result<Option<String>, TokenError> {
-    if !ended.record.policies.is_root() {
+    if !revoked.record.policies.is_root() {
         return Ok(None);
     }
-    let unnoted = context.view.again();
-    let look = Context {
-        view: &unnoted,
+    let untracked_view = context.view.fork();
+    let untracked = Context {
+        view: &untracked_view,
         ..context
     };
     let (mut start, end) = range_of::<Tokens>(&[]);
-    for _ in 0..ROOT_TOKENS_LOOK_ROWS_MAX.div_ceil(PAGE_ROWS_MAX) {
+    for _ in 0..ROOT_TOKEN_SCAN_ROWS_MAX.div_ceil(PAGE_ROWS_MAX) {
         let range = (start.clone(), end.clone());
         let rows = context.view.peek::<Tokens>(range, PAGE_ROWS_MAX)?;
         let Some(last) = rows.last().map(|row| row.key) else {
-            return Ok(Some(format!("this was the last root token: {WAY_BACK}")));
+            return Ok(Some(format!(
+                "this was the last root token: {GENERATE_ROOT_HINT}"
+            )));
         };
         for row in rows {
-            let goes =
-                row.key == ended.hash || (with_tree && row.value.ancestors.contains(&ended.hash));
-            if row.value.policies.is_root() && !goes && live(look, &row.key)?.is_some() {
+            let is_revoked = row.key == revoked.hash
+                || (with_tree && row.value.ancestors.contains(&revoked.hash));
+            if row.value.policies.is_root()
+                && !is_revoked
+                && find_by_hash(untracked, &row.key)?.is_some()
+            {
                 // Read it again through the real view, to add it to the read set.
-                live(context, &row.key)?;
+                find_by_hash(context, &row.key)?;
                 return Ok(None);
             }
         }
         start = successor(&key_of::<Tokens>(&last));
     }
     Ok(Some(format!(
-        "this may have been the last root token: {WAY_BACK}"
+        "this may have been the last root token: {GENERATE_ROOT_HINT}"
     )))
 }
 
 /// Emits the event for the termination of a token and everything that depends on it.
-pub(super) fn tell(context: Context<'_>, txn: &mut Txn, kind: EventKind, entry: &Entry) {
+pub(super) fn emit_termination(
+    context: Context<'_>,
+    txn: &mut Txn,
+    kind: EventKind,
+    entry: &TokenEntry,
+) {
     // Only batch tokens lack an accessor. They have no record, and so no events.
     let Some(accessor) = entry.record.accessor.clone() else {
         return;
     };
-    txn.tell(Event {
+    txn.emit(Event {
         kind,
-        about: About::Token(accessor),
+        subject: EventSubject::Token(accessor),
         at: context.now,
         token: Some(entry.hash),
         owner: None,
@@ -210,7 +229,7 @@ pub(super) fn tell(context: Context<'_>, txn: &mut Txn, kind: EventKind, entry: 
 
 /// Revokes a token created at revision `created`, with its descendants and their leases. A leaf
 /// with few leases is deleted directly. Any other token gets a tombstone.
-pub(super) fn end_tree(
+pub(super) fn revoke_tree(
     context: Context<'_>,
     txn: &mut Txn,
     hash: &TokenHash,
@@ -219,7 +238,7 @@ pub(super) fn end_tree(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     let view = context.view;
-    if !has_children(view, hash)? && end_few_leases(context, txn, hash)? {
+    if !has_children(view, hash)? && delete_leases_if_few(context, txn, hash)? {
         remove(view, txn, hash, record, created)?;
     } else {
         txn.insert::<Tombstones>(view.barrier(), hash, &context.now, random)?;
@@ -230,21 +249,21 @@ pub(super) fn end_tree(
 /// Deletes a token's leases if there are only a few, and returns `false` otherwise. This spares
 /// most leaves a tombstone, which every node holds in memory until cleanup. The range enters the
 /// read set, so a concurrent grant causes a conflict.
-fn end_few_leases(
+fn delete_leases_if_few(
     context: Context<'_>,
     txn: &mut Txn,
     hash: &TokenHash,
 ) -> Result<bool, TokenError> {
     let view = context.view;
-    let ended = lease::Ended::new(EventKind::Revoked, context.now);
+    let termination = lease::Termination::new(EventKind::Revoked, context.now);
     let range = range_of::<LeasesByToken>(hash.as_bytes());
-    let rows = view.scan::<LeasesByToken>(range, LEASES_ENDED_AT_ONCE + 1)?;
-    if rows.len() > LEASES_ENDED_AT_ONCE {
+    let rows = view.scan::<LeasesByToken>(range, INLINE_LEASE_DELETIONS_MAX + 1)?;
+    if rows.len() > INLINE_LEASE_DELETIONS_MAX {
         return Ok(false);
     }
     for row in &rows {
         match view.get::<Leases>(&row.key.1)? {
-            Some(lease) => lease::remove(view.barrier(), txn, &lease, ended),
+            Some(lease) => lease::remove(view.barrier(), txn, &lease, termination),
             None => txn.delete::<LeasesByToken>(&row.key),
         }
     }
@@ -274,9 +293,9 @@ pub(super) fn remove(
     created: u64,
 ) -> Result<(), TokenError> {
     let barrier = view.barrier();
-    quota::tally_token(txn, hash, &record.path, created);
+    quota::tally_token_removal(txn, hash, &record.path, created);
     txn.delete::<Tokens>(hash);
-    leave_cubbyhole(view, txn, hash)?;
+    queue_cubbyhole_cleanup(view, txn, hash)?;
     txn.delete::<TokenLeases>(&key_of_token_lease(barrier, hash, &record.path));
     if let Some(accessor) = &record.accessor {
         txn.delete::<Accessors>(&barrier.accessor_hash(accessor));

@@ -5,7 +5,8 @@
 use std::num::NonZeroU32;
 
 use super::{
-    Action, Caller, Context, Permit, Plan, Precondition, RequiredAccess, TokenError, may_be_allowed,
+    Action, CallerToken, Context, Permit, Plan, RequiredAccess, TokenError, TokenPrecondition,
+    may_be_allowed,
 };
 use crate::{
     barrier::{Barrier, NameHash},
@@ -35,17 +36,17 @@ pub enum ManageRoles {
 
 impl Action for ManageRoles {
     fn required_access(&self) -> RequiredAccess<'_> {
-        let at = |name: &RoleName| format!("auth/token/roles/{name}");
+        let role_path = |name: &RoleName| format!("auth/token/roles/{name}");
         match self {
             Self::Write(name, exists) => {
                 let operation = match exists {
                     true => Operation::Update,
                     false => Operation::Create,
                 };
-                RequiredAccess::new(operation, at(name))
+                RequiredAccess::new(operation, role_path(name))
             }
-            Self::Read(name) => RequiredAccess::new(Operation::Read, at(name)),
-            Self::Delete(name) => RequiredAccess::new(Operation::Delete, at(name)),
+            Self::Read(name) => RequiredAccess::new(Operation::Read, role_path(name)),
+            Self::Delete(name) => RequiredAccess::new(Operation::Delete, role_path(name)),
             Self::List => RequiredAccess::new(Operation::List, "auth/token/roles"),
         }
     }
@@ -99,7 +100,7 @@ pub(super) fn load(view: &View<'_>, name: &RoleName) -> Result<Option<Row<TokenR
 /// Returns `true` without reading if the caller has neither.
 pub fn role_exists(
     context: Context<'_>,
-    caller: &Caller,
+    caller: &CallerToken,
     name: &RoleName,
 ) -> Result<bool, TokenError> {
     let writes = [true, false].map(|exists| ManageRoles::Write(name.clone(), exists));
@@ -122,14 +123,14 @@ pub fn write_role(
     let key = key_of_role(barrier, &name);
     let found = view.get::<TokenRoles>(&key)?;
     let before = found.as_ref().map(|row| row.value.clone());
-    let role = changed(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
+    let role = apply_change(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
     check(&role)?;
     let mut txn = Txn::default();
     match found {
         None => {
-            let rows = RowCounts::of::<TokenRoles>(view)?;
+            let rows = RowCounts::for_table::<TokenRoles>(view)?;
             if rows >= TOKEN_ROLES_MAX {
-                return Err(Precondition::TooManyRoles.into());
+                return Err(TokenPrecondition::TooManyRoles.into());
             }
             txn.insert_plain::<RowCounts>(&TokenRoles::ID, &(rows + 1))?;
             txn.insert::<TokenRoles>(barrier, &key, &role, random)?;
@@ -142,7 +143,7 @@ pub fn write_role(
     Ok(Plan { txn, response: () })
 }
 
-fn changed(role: TokenRoleRecord, change: RoleChange) -> TokenRoleRecord {
+fn apply_change(role: TokenRoleRecord, change: RoleChange) -> TokenRoleRecord {
     let names = |new: Option<Vec<PolicyName>>, old: Vec<PolicyName>| new.unwrap_or(old);
     TokenRoleRecord {
         name: role.name,
@@ -219,7 +220,7 @@ pub fn delete_role(
     let key = key_of_role(view.barrier(), name);
     let mut txn = Txn::default();
     if view.mod_revision::<TokenRoles>(&key)?.is_some() {
-        let rows = RowCounts::of::<TokenRoles>(view)?;
+        let rows = RowCounts::for_table::<TokenRoles>(view)?;
         txn.insert_plain::<RowCounts>(&TokenRoles::ID, &rows.saturating_sub(1))?;
         txn.delete::<TokenRoles>(&key);
     }

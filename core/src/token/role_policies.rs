@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Returns whether the role has any policy list. If not, the usual rules for child tokens apply.
-pub(super) fn decides(role: &TokenRoleRecord) -> bool {
+pub(super) fn has_policy_lists(role: &TokenRoleRecord) -> bool {
     let lists = [
         &role.allowed,
         &role.disallowed,
@@ -24,48 +24,57 @@ pub(super) fn decides(role: &TokenRoleRecord) -> bool {
 /// be omitted.
 pub(super) fn policies(
     role: &TokenRoleRecord,
-    asked: &PolicySet,
+    requested: &PolicySet,
     parent: &PolicySet,
     no_default: bool,
 ) -> Result<PolicySet, TokenError> {
     let bounded = !role.allowed.is_empty() || !role.allowed_globs.is_empty();
     let default = PolicyName::default_policy();
     let with_default = !no_default && !role.no_default_policy && !disallowed(role, &default);
-    let wrong = |problem: String| TokenError::argument("policies", problem);
-    let wanted: Vec<PolicyName> = match (asked.is_empty(), bounded) {
-        (false, _) => asked.iter().cloned().collect(),
+    let invalid = |problem: String| TokenError::argument("policies", problem);
+    let candidates: Vec<PolicyName> = match (requested.is_empty(), bounded) {
+        (false, _) => requested.iter().cloned().collect(),
         (true, true) => role.allowed.clone(),
         (true, false) => parent.iter().cloned().collect(),
     };
-    for name in &wanted {
+    for name in &candidates {
         let added = with_default && *name == default;
-        if bounded && !asked.is_empty() && !added && !allowed(role, name) {
-            return Err(wrong(format!(
+        if bounded && !requested.is_empty() && !added && !allowed(role, name) {
+            return Err(invalid(format!(
                 "policy \"{name}\" is not in the role's allowed policies"
             )));
         }
         if disallowed(role, name) {
-            return Err(wrong(format!(
+            return Err(invalid(format!(
                 "policy \"{name}\" is disallowed by the role"
             )));
         }
     }
-    let set = PolicySet::new(wanted).map_err(|error| wrong(error.to_string()))?;
+    let set = PolicySet::new(candidates).map_err(|error| invalid(error.to_string()))?;
     if !with_default {
         return Ok(set);
     }
-    set.with_default().map_err(|error| wrong(error.to_string()))
+    set.with_default()
+        .map_err(|error| invalid(error.to_string()))
 }
 
 fn allowed(role: &TokenRoleRecord, name: &PolicyName) -> bool {
-    role.allowed.contains(name) || role.allowed_globs.iter().any(|glob| fits(glob, name))
+    role.allowed.contains(name)
+        || role
+            .allowed_globs
+            .iter()
+            .any(|glob| matches_policy(glob, name))
 }
 
 fn disallowed(role: &TokenRoleRecord, name: &PolicyName) -> bool {
-    role.disallowed.contains(name) || role.disallowed_globs.iter().any(|glob| fits(glob, name))
+    role.disallowed.contains(name)
+        || role
+            .disallowed_globs
+            .iter()
+            .any(|glob| matches_policy(glob, name))
 }
 
-fn fits(glob: &PolicyName, name: &PolicyName) -> bool {
+fn matches_policy(glob: &PolicyName, name: &PolicyName) -> bool {
     matches_glob(glob.as_str(), name.as_str())
 }
 
@@ -117,11 +126,12 @@ mod tests {
         }
     }
 
-    fn of(lists: [&[&str]; 4], asked: &[&str]) -> Option<String> {
+    fn resolve(lists: [&[&str]; 4], requested: &[&str]) -> Option<String> {
         let parent = set(&["default", "parent"]);
-        let made = policies(&role(lists), &set(asked), &parent, false).ok()?;
+        let resolved = policies(&role(lists), &set(requested), &parent, false).ok()?;
         Some(
-            made.iter()
+            resolved
+                .iter()
                 .map(PolicyName::as_str)
                 .collect::<Vec<_>>()
                 .join(","),
@@ -130,8 +140,8 @@ mod tests {
 
     /// Covers the `role policies` row of the semantics table.
     #[test]
-    fn a_role_decides_by_its_lists() {
-        for (lists, asked, wanted) in [
+    fn role_lists_determine_token_policies() {
+        for (lists, requested, expected) in [
             // Requested policies must be allowed. An empty request gets all allowed policies.
             (
                 [&["p1", "p2"] as &[&str], &[], &[], &[]],
@@ -174,9 +184,13 @@ mod tests {
             ([&[], &["default"], &[], &[]], &["p"], Some("p")),
             ([&[], &[], &[], &["def*"]], &["p"], Some("p")),
         ] {
-            assert_eq!(of(lists, asked).as_deref(), wanted, "{lists:?} {asked:?}");
+            assert_eq!(
+                resolve(lists, requested).as_deref(),
+                expected,
+                "{lists:?} {requested:?}"
+            );
         }
-        assert!(!decides(&role([&[], &[], &[], &[]])));
+        assert!(!has_policy_lists(&role([&[], &[], &[], &[]])));
         let none = TokenRoleRecord {
             no_default_policy: true,
             ..role([&["p"], &[], &[], &[]])
@@ -210,7 +224,7 @@ mod tests {
         fn patterns_mean_what_the_naive_rule_says(glob in "[ab*]{1,8}", name in "[ab]{1,8}") {
             let parse = |text: &str| PolicyName::parse(text).unwrap();
             prop_assert_eq!(
-                fits(&parse(&glob), &parse(&name)),
+                matches_policy(&parse(&glob), &parse(&name)),
                 naive(glob.as_bytes(), name.as_bytes())
             );
         }

@@ -4,9 +4,9 @@
 use std::{num::NonZeroU32, sync::Arc};
 
 use super::{
-    Caller, Context, Plan, TokenError,
-    entry::{Seen, again},
-    revoke::{end_tree, tell},
+    CallerToken, Context, Plan, TokenError,
+    entry::{ValidatedAt, revalidate},
+    revoke::{emit_termination, revoke_tree},
 };
 use crate::{
     random::Random,
@@ -18,25 +18,25 @@ use crate::{
 /// request is rejected, commit this transaction alone.
 pub fn spend_use(
     context: Context<'_>,
-    caller: &Caller,
+    caller: &CallerToken,
     random: &mut dyn Random,
-) -> Result<Plan<Caller>, TokenError> {
+) -> Result<Plan<CallerToken>, TokenError> {
     // Count from the stored record, because the caller's entry may be outdated.
-    let mut entry = again(context, &caller.entry)?.ok_or(TokenError::InvalidToken)?;
+    let mut entry = revalidate(context, &caller.entry)?.ok_or(TokenError::InvalidToken)?;
     let mut txn = Txn::default();
     let Some(uses) = entry.record.uses_left else {
         return Ok(Plan {
             txn,
-            response: Caller {
+            response: CallerToken {
                 id: caller.id.clone(),
                 entry: Arc::new(entry),
-                seen: Seen::of(context),
-                paid: false,
-                spent: false,
+                validated_at: ValidatedAt::from_context(context),
+                use_counted: false,
+                last_use: false,
             },
         });
     };
-    let spent = match NonZeroU32::new(uses.get() - 1) {
+    let last_use = match NonZeroU32::new(uses.get() - 1) {
         Some(left) => {
             entry.record.uses_left = Some(left);
             txn.update::<Tokens>(context.view.barrier(), &entry.clone().into_row(), random)?;
@@ -44,19 +44,19 @@ pub fn spend_use(
         }
         None => {
             let (record, created) = (&entry.record, entry.created);
-            end_tree(context, &mut txn, &entry.hash, record, created, random)?;
-            tell(context, &mut txn, EventKind::Revoked, &entry);
+            revoke_tree(context, &mut txn, &entry.hash, record, created, random)?;
+            emit_termination(context, &mut txn, EventKind::Revoked, &entry);
             true
         }
     };
     Ok(Plan {
         txn,
-        response: Caller {
+        response: CallerToken {
             id: caller.id.clone(),
             entry: Arc::new(entry),
-            seen: Seen::of(context),
-            paid: true,
-            spent,
+            validated_at: ValidatedAt::from_context(context),
+            use_counted: true,
+            last_use,
         },
     })
 }

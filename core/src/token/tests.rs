@@ -1,13 +1,13 @@
 //! Tests of the token rules: single scenarios, races, and random operations checked against a naive
 //! model.
 
+mod diagnostics;
 mod kinds;
 pub(crate) mod logins;
 mod model;
 mod protected;
 pub(crate) mod races;
-mod scenes;
-mod why;
+mod scenarios;
 
 use crate::{
     barrier::{Barrier, Keyring, NameChain, TokenHash},
@@ -15,7 +15,7 @@ use crate::{
     lease::{
         LeaseError, PrefixCursor, PrefixProgress, RevokePrefix, clean_up_prefix, revoke_prefix,
     },
-    policy::key_of_policy,
+    policy::policy_key,
     random::Random,
     state::{
         Accessors, CleanupTask, DueCursor, Policies, PolicyRecord, Row, Table, TimeIndex,
@@ -30,7 +30,7 @@ use crate::{
 
 /// The policy of non-root tokens in these tests. They may create children, manage themselves and
 /// manage their own leases.
-const SERVICES: &str = r#"
+const SERVICE_POLICY: &str = r#"
     path "auth/token/create" { capabilities = ["update"] }
     path "auth/token/lookup-self" { capabilities = ["read"] }
     path "auth/token/renew-self" { capabilities = ["update"] }
@@ -68,17 +68,17 @@ impl TestCluster {
 
     /// Creates a cluster with a root token.
     pub(crate) fn with_root(seed: u64) -> (Self, TokenId) {
-        let mut world = Self::new(seed);
-        world.write_policy("default", SERVICES);
-        let root = world
+        let mut cluster = Self::new(seed);
+        cluster.write_policy("default", SERVICE_POLICY);
+        let root = cluster
             .commit(|context, random| create_root(context, None, random))
             .unwrap();
-        (world, root.id)
+        (cluster, root.id)
     }
 
     pub(crate) fn write_policy(&mut self, name: &str, text: &str) {
         let name = PolicyName::parse(name).unwrap();
-        let key = key_of_policy(&self.barrier, &name);
+        let key = policy_key(&self.barrier, &name);
         let text = text.to_owned();
         let (mut txn, record) = (Txn::default(), PolicyRecord { name, text });
         txn.insert::<Policies>(&self.barrier, &key, &record, &mut self.random)
@@ -98,12 +98,12 @@ impl TestCluster {
             cache: &self.cache,
             ttl,
             now,
-            sent: &(),
+            parameters: &(),
             remote: self.remote,
             wrap_ttl: None,
         };
         let Plan { mut txn, response } = operation(context, &mut self.random)?;
-        crate::quota::settle(&view, &mut txn, &mut self.random).unwrap();
+        crate::quota::apply_tally(&view, &mut txn, &mut self.random).unwrap();
         if !txn.is_empty() {
             self.apply(txn);
         }
@@ -138,13 +138,13 @@ impl TestCluster {
             cache: &self.cache,
             ttl: &self.ttl,
             now: self.now,
-            sent: &(),
+            parameters: &(),
             remote: self.remote,
             wrap_ttl: None,
         }
     }
 
-    pub(crate) fn alive(&self, id: &TokenId) -> bool {
+    pub(crate) fn is_valid(&self, id: &TokenId) -> bool {
         match self.read(|context| identify(context, id)) {
             Ok(_) => true,
             Err(TokenError::InvalidToken) => false,
@@ -194,12 +194,12 @@ impl TestCluster {
     pub(crate) fn clean_up_path(&mut self, path: &NameChain, steps: usize) {
         let mut cursor = PathCursor::default();
         for _ in 0..steps {
-            let done = self
+            let progress = self
                 .commit(|context, random| {
                     clean_up_path(context, path, cursor, CLEANUP_ROWS_MAX, random)
                 })
                 .unwrap();
-            match done {
+            match progress {
                 PathProgress::More(next) => cursor = next,
                 PathProgress::Done => return,
             }
@@ -224,7 +224,11 @@ impl TestCluster {
         .id
     }
 
-    pub(crate) fn lookup(&self, caller: &TokenId, target: Target) -> Result<TokenInfo, TokenError> {
+    pub(crate) fn lookup(
+        &self,
+        caller: &TokenId,
+        target: TokenTarget,
+    ) -> Result<TokenInfo, TokenError> {
         self.read(|context| {
             let caller = identify(context, caller)?;
             lookup(&authorize(context, &caller, Lookup(target))?)
@@ -234,9 +238,9 @@ impl TestCluster {
     pub(crate) fn renew(
         &mut self,
         caller: &TokenId,
-        target: Target,
+        target: TokenTarget,
         by: TtlRequest,
-    ) -> Result<Renewed, TokenError> {
+    ) -> Result<RenewedToken, TokenError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             renew(
@@ -250,8 +254,8 @@ impl TestCluster {
     pub(crate) fn revoke(
         &mut self,
         caller: &TokenId,
-        target: Target,
-    ) -> Result<Revoked, TokenError> {
+        target: TokenTarget,
+    ) -> Result<RevokeOutcome, TokenError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             revoke(&authorize(context, &caller, Revoke(target))?, random)
@@ -261,15 +265,15 @@ impl TestCluster {
     pub(crate) fn revoke_orphan(
         &mut self,
         caller: &TokenId,
-        target: Target,
-    ) -> Result<Revoked, TokenError> {
+        target: TokenTarget,
+    ) -> Result<RevokeOutcome, TokenError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             revoke_orphan(&authorize(context, &caller, RevokeOrphan(target))?, random)
         })
     }
 
-    pub(crate) fn spend(&mut self, id: &TokenId) -> Result<Caller, TokenError> {
+    pub(crate) fn spend(&mut self, id: &TokenId) -> Result<CallerToken, TokenError> {
         self.commit(|context, random| {
             let caller = identify(context, id)?;
             spend_use(context, &caller, random)
@@ -291,15 +295,15 @@ impl TestCluster {
     }
 
     /// Runs expiration and cleanup until no work remains.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn run_all_cleanup(&mut self) {
         while self.expire(64) {}
-        self.commit(|context, _| look_at_old_paths(context, None, usize::MAX))
+        self.commit(|context, _| queue_old_path_tombstones(context, None, usize::MAX))
             .unwrap();
-        while let Some(leftover) = self
-            .read(|context| next_leftover(context.view, None))
+        while let Some(task) = self
+            .read(|context| next_cleanup_task(context.view, None))
             .unwrap()
         {
-            match leftover {
+            match task {
                 CleanupTask::Path(path) => self.clean_up_path(&path, usize::MAX),
                 CleanupTask::Cubbyhole(token) => self.clean_up_cubbyhole(&token),
             }
@@ -324,10 +328,10 @@ impl TestCluster {
     pub(crate) fn clean_up_prefix(&mut self, prefix: &NameChain, steps: usize) {
         let mut cursor = PrefixCursor::default();
         for _ in 0..steps {
-            let done = self
+            let progress = self
                 .commit(|context, _| clean_up_prefix(context, prefix, cursor, CLEANUP_ROWS_MAX))
                 .unwrap();
-            match done {
+            match progress {
                 PrefixProgress::More(next) => cursor = next,
                 PrefixProgress::Done => return,
             }
@@ -335,8 +339,8 @@ impl TestCluster {
     }
 
     pub(crate) fn clean_up(&mut self, top: &crate::barrier::TokenHash) {
-        let mut cursor = Cursor::default();
-        while let Progress::More(next) = self
+        let mut cursor = TreeCursor::default();
+        while let TreeProgress::More(next) = self
             .commit(|context, _| clean_up(context, top, cursor, CLEANUP_ROWS_MAX))
             .unwrap()
         {
@@ -347,17 +351,17 @@ impl TestCluster {
     /// Runs one cleanup step for as many tombstones as fit in a transaction.
     pub(crate) fn clean_up_some(
         &mut self,
-        cursors: &mut std::collections::BTreeMap<crate::barrier::TokenHash, Cursor>,
+        cursors: &mut std::collections::BTreeMap<crate::barrier::TokenHash, TreeCursor>,
     ) {
         let tops = self.revocations.tombstones().copied();
         let tops: Vec<_> = tops
             .map(|top| (top, cursors.remove(&top).unwrap_or_default()))
             .collect();
-        let done = self
+        let results = self
             .commit(|context, _| clean_up_some(context, tops, CLEANUP_ROWS_MAX))
             .unwrap();
-        for (top, progress) in done {
-            if let Progress::More(cursor) = progress {
+        for (top, progress) in results {
+            if let TreeProgress::More(cursor) = progress {
                 cursors.insert(top, cursor);
             }
         }
@@ -386,7 +390,7 @@ impl TestCluster {
                     let caller = identify(context, caller)?;
                     list(
                         &authorize(context, &caller, ListTokens)?,
-                        &Filter::default(),
+                        &TokenFilter::default(),
                         after.as_ref(),
                         limit,
                     )
@@ -409,7 +413,7 @@ pub(crate) fn ttl(text: &str) -> Ttl {
     text.parse().unwrap()
 }
 
-pub(crate) fn of(text: &str) -> TtlRequest {
+pub(crate) fn ttl_request(text: &str) -> TtlRequest {
     TtlRequest::from(ttl(text))
 }
 

@@ -7,14 +7,14 @@ use crate::policy::Operation;
 
 /// The tidy actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tidy {
+pub enum TidyAction {
     /// Tidy tokens.
     Tokens,
     /// Tidy leases.
     Leases,
 }
 
-impl Action for Tidy {
+impl Action for TidyAction {
     fn required_access(&self) -> RequiredAccess<'_> {
         let path = match self {
             Self::Tokens => "auth/token/tidy",
@@ -25,10 +25,10 @@ impl Action for Tidy {
 }
 
 /// Returns the number of revocations that are still being cleaned up.
-pub fn pending(permit: &Permit<'_, Tidy>) -> usize {
+pub fn pending(permit: &Permit<'_, TidyAction>) -> usize {
     let revocations = permit.context.revocations;
     match permit.action {
-        Tidy::Tokens => revocations.tombstones().count() + revocations.markers().count(),
-        Tidy::Leases => revocations.prefixes().count(),
+        TidyAction::Tokens => revocations.tombstones().count() + revocations.markers().count(),
+        TidyAction::Leases => revocations.prefixes().count(),
     }
 }

@@ -3,8 +3,8 @@
 //! Clients cannot compute it, and it reveals neither the token nor its accessor.
 
 use super::{
-    Context, Entry, TokenError,
-    revoke::{end_tree, tell},
+    Context, TokenEntry, TokenError,
+    revoke::{emit_termination, revoke_tree},
 };
 use crate::{
     barrier::{Barrier, NameChain, TokenHash},
@@ -23,22 +23,22 @@ pub(crate) fn key_of_token_lease(barrier: &Barrier, token: &TokenHash, path: &st
 }
 
 /// Returns a token's lease ID, or `None` if its source path is not a valid path.
-pub(crate) fn lease_id_of(barrier: &Barrier, token: &Entry) -> Option<LeaseId> {
+pub(crate) fn lease_id_of(barrier: &Barrier, token: &TokenEntry) -> Option<LeaseId> {
     let path = Path::parse(&token.record.path).ok()?;
-    Some(LeaseId::of_token(
+    Some(LeaseId::for_token(
         path,
         &barrier.token_lease_hash(&token.hash),
     ))
 }
 
 /// Revokes a token and its descendants, and emits the event.
-pub(crate) fn end(
+pub(crate) fn revoke_entry(
     context: Context<'_>,
     txn: &mut Txn,
-    token: &Entry,
+    token: &TokenEntry,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
-    end_tree(
+    revoke_tree(
         context,
         txn,
         &token.hash,
@@ -46,6 +46,6 @@ pub(crate) fn end(
         token.created,
         random,
     )?;
-    tell(context, txn, EventKind::Revoked, token);
+    emit_termination(context, txn, EventKind::Revoked, token);
     Ok(())
 }

@@ -2,30 +2,30 @@
 //! not stored, so they are not included. Read-only.
 
 use super::{
-    Context, Filter, ListTokens, Permit, Target, TokenError, TokenInfo, entry::live,
-    lookup::lookup_target,
+    Context, ListTokens, Permit, TokenError, TokenFilter, TokenInfo, TokenTarget,
+    entry::find_by_hash, lookup::lookup_target,
 };
 use crate::{
     barrier::TokenHash,
     state::{ReadError, TokenChildren, View, key_of, range_of, successor},
     types::{
         Accessor,
-        limits::{PAGE_ROWS_MAX, TOKEN_ANCESTORS_MAX, TOKENS_LOOKED_AT_MAX},
+        limits::{PAGE_ROWS_MAX, TOKEN_ANCESTORS_MAX, TOKENS_SCANNED_MAX},
     },
 };
 
 /// A position in a tree listing: the path from the top token to the last one visited. The listing
 /// can continue from it even if that token has been deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place(Vec<TokenHash>);
+pub struct TreePosition(Vec<TokenHash>);
 
-impl Place {
+impl TreePosition {
     /// Decodes a position. Returns `None` if the bytes are malformed.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
-        let way = bytes.chunks(TokenHash::BYTES).map(TokenHash::from_slice);
-        let way: Vec<_> = way.collect::<Option<_>>()?;
-        let fits = !way.is_empty() && way.len() <= TOKEN_ANCESTORS_MAX + 1;
-        fits.then_some(Self(way))
+        let path = bytes.chunks(TokenHash::BYTES).map(TokenHash::from_slice);
+        let path: Vec<_> = path.collect::<Option<_>>()?;
+        let fits = !path.is_empty() && path.len() <= TOKEN_ANCESTORS_MAX + 1;
+        fits.then_some(Self(path))
     }
 
     /// Encodes the position.
@@ -38,7 +38,7 @@ impl Place {
     fn next(mut self, view: &View<'_>, skip: bool) -> Result<Option<Self>, ReadError> {
         if !skip
             && let Some(last) = self.0.last()
-            && let Some(child) = child_of(view, last, None)?
+            && let Some(child) = next_child(view, last, None)?
         {
             self.0.push(child);
             return Ok(Some(self));
@@ -47,7 +47,7 @@ impl Place {
             let Some(parent) = self.0.last() else {
                 break;
             };
-            if let Some(sibling) = child_of(view, parent, Some(&last))? {
+            if let Some(sibling) = next_child(view, parent, Some(&last))? {
                 self.0.push(sibling);
                 return Ok(Some(self));
             }
@@ -57,7 +57,7 @@ impl Place {
 }
 
 /// Returns a token's first child, or the next one after `after`.
-fn child_of(
+fn next_child(
     view: &View<'_>,
     parent: &TokenHash,
     after: Option<&TokenHash>,
@@ -72,11 +72,11 @@ fn child_of(
 
 /// A page of a tree listing.
 #[derive(Clone, Debug)]
-pub struct Branch {
+pub struct TokenTreePage {
     /// The valid tokens, parents first. A page can be empty even if it is not the last.
     pub tokens: Vec<TokenInfo>,
     /// Cursor for the next page, or `None` on the last page.
-    pub next: Option<Place>,
+    pub next: Option<TreePosition>,
 }
 
 /// Returns a page of the tree under the token with accessor `top`, including that token.
@@ -86,14 +86,14 @@ pub struct Branch {
 pub fn tree(
     permit: &Permit<'_, ListTokens>,
     top: &Accessor,
-    filter: &Filter,
-    after: Option<Place>,
+    filter: &TokenFilter,
+    after: Option<TreePosition>,
     limit: usize,
-) -> Result<Branch, TokenError> {
+) -> Result<TokenTreePage, TokenError> {
     let context = permit.context;
-    let top = *lookup_target(permit, &Target::Accessor(top.clone()))?.hash();
-    let mut place = match after {
-        None => Some(Place(vec![top])),
+    let top = *lookup_target(permit, &TokenTarget::Accessor(top.clone()))?.hash();
+    let mut position = match after {
+        None => Some(TreePosition(vec![top])),
         Some(after) if after.0.first() != Some(&top) => {
             return Err(TokenError::argument(
                 "page_token",
@@ -101,35 +101,38 @@ pub fn tree(
             ));
         }
         Some(after) => {
-            let skip = look(context, &after)?.is_none();
+            let skip = token_at(context, &after)?.is_none();
             after.next(context.view, skip)?
         }
     };
-    let (mut tokens, mut looked_at) = (Vec::new(), 0);
+    let (mut tokens, mut scanned) = (Vec::new(), 0);
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    while let Some(here) = place {
-        let token = look(context, &here)?;
+    while let Some(current) = position {
+        let token = token_at(context, &current)?;
         let skip = token.is_none();
-        tokens.extend(token.filter(|token| filter.admits(token)));
-        looked_at += 1;
-        if tokens.len() >= limit || looked_at >= TOKENS_LOOKED_AT_MAX {
-            let next = Some(here);
-            return Ok(Branch { tokens, next });
+        tokens.extend(token.filter(|token| filter.matches(token)));
+        scanned += 1;
+        if tokens.len() >= limit || scanned >= TOKENS_SCANNED_MAX {
+            let next = Some(current);
+            return Ok(TokenTreePage { tokens, next });
         }
-        place = here.next(context.view, skip)?;
+        position = current.next(context.view, skip)?;
     }
-    Ok(Branch { tokens, next: None })
+    Ok(TokenTreePage { tokens, next: None })
 }
 
 /// Returns the token at a position if it is valid and still a child of the token above it.
 /// Otherwise its descendants are not part of the tree either.
-fn look(context: Context<'_>, place: &Place) -> Result<Option<TokenInfo>, TokenError> {
-    let (above, hash) = match place.0.as_slice() {
-        [.., above, hash] => (Some(above), hash),
+fn token_at(
+    context: Context<'_>,
+    position: &TreePosition,
+) -> Result<Option<TokenInfo>, TokenError> {
+    let (parent, hash) = match position.0.as_slice() {
+        [.., parent, hash] => (Some(parent), hash),
         [hash] => (None, hash),
         [] => return Ok(None),
     };
-    let entry = live(context, hash)?;
-    let entry = entry.filter(|entry| above.is_none() || entry.ancestors.last() == above);
+    let entry = find_by_hash(context, hash)?;
+    let entry = entry.filter(|entry| parent.is_none() || entry.ancestors.last() == parent);
     Ok(entry.map(|entry| TokenInfo::new(&entry, None, context.now)))
 }

@@ -1,7 +1,7 @@
 //! TTL arithmetic. Only a root token requested without a TTL never expires. Everything else does,
 //! and no renewal exceeds the max TTL.
 
-use super::Precondition;
+use super::TokenPrecondition;
 use crate::{
     state::TokenRecord,
     types::{Expiry, Ttl, TtlRequest, UnixMillis, limits::TTL_SYSTEM_SECONDS_DEFAULT},
@@ -30,8 +30,8 @@ impl TtlConfig {
     }
 
     /// Returns this configuration with its TTLs capped at `max`.
-    pub(super) fn at_most(self, max: TtlRequest) -> Self {
-        let max = max.asked().map_or(self.max, |max| max.min(self.max));
+    pub(super) fn capped_at(self, max: TtlRequest) -> Self {
+        let max = max.requested().map_or(self.max, |max| max.min(self.max));
         Self {
             default: self.default.min(max),
             max,
@@ -71,7 +71,7 @@ pub(crate) struct RequestedTtls {
 
 /// The TTL granted to a new token or lease.
 #[derive(Debug)]
-pub(crate) struct Grant {
+pub(crate) struct GrantedTtl {
     /// `None` if it never expires.
     pub(crate) ttl: Option<Ttl>,
     pub(crate) expiry: Expiry,
@@ -79,27 +79,27 @@ pub(crate) struct Grant {
 }
 
 /// Computes the TTL of a new token or lease.
-pub(crate) fn grant(config: &TtlConfig, terms: RequestedTtls, now: UnixMillis) -> Grant {
+pub(crate) fn grant(config: &TtlConfig, terms: RequestedTtls, now: UnixMillis) -> GrantedTtl {
     let mut warnings = Vec::new();
     let explicit_max = terms
         .explicit_max
-        .asked()
-        .map(|asked| cap("explicit max TTL", asked, config.max, &mut warnings));
-    let period = terms.period.asked();
-    if terms.root && terms.ttl.asked().is_none() && explicit_max.is_none() && period.is_none() {
-        return Grant {
+        .requested()
+        .map(|requested| cap("explicit max TTL", requested, config.max, &mut warnings));
+    let period = terms.period.requested();
+    if terms.root && terms.ttl.requested().is_none() && explicit_max.is_none() && period.is_none() {
+        return GrantedTtl {
             ttl: None,
             expiry: Expiry::Never,
             warnings,
         };
     }
     let max = explicit_max.unwrap_or(config.max);
-    let ttl = match (period, terms.ttl.asked()) {
+    let ttl = match (period, terms.ttl.requested()) {
         (Some(period), _) => cap("period", period, max, &mut warnings),
-        (None, Some(asked)) => cap("TTL", asked, max, &mut warnings),
+        (None, Some(requested)) => cap("TTL", requested, max, &mut warnings),
         (None, None) => cap("default TTL", config.default, max, &mut warnings),
     };
-    Grant {
+    GrantedTtl {
         ttl: Some(ttl),
         expiry: Expiry::At(now.saturating_add(ttl)),
         warnings,
@@ -112,73 +112,73 @@ pub(super) fn renewal(
     record: &TokenRecord,
     increment: TtlRequest,
     now: UnixMillis,
-) -> Result<(Expiry, Vec<String>), Precondition> {
+) -> Result<(Expiry, Vec<String>), TokenPrecondition> {
     if record.expiry == Expiry::Never || !record.renewable {
-        return Err(Precondition::NotRenewable);
+        return Err(TokenPrecondition::NotRenewable);
     }
     let mut warnings = Vec::new();
     let explicit_max = record.explicit_max_ttl.map(|max| max.min(config.max));
-    let (wanted, max) = match record.period {
+    let (requested, max) = match record.period {
         // A periodic token can be renewed indefinitely, unless it has an explicit max TTL.
         Some(period) => (
             cap("period", period, config.max, &mut warnings),
             explicit_max,
         ),
         None => {
-            let wanted = increment
-                .asked()
+            let requested = increment
+                .requested()
                 .or(record.last_increment)
                 .or(record.creation_ttl)
                 .unwrap_or(config.default);
-            (wanted, Some(explicit_max.unwrap_or(config.max)))
+            (requested, Some(explicit_max.unwrap_or(config.max)))
         }
     };
     let Some(max) = max else {
-        return Ok((Expiry::At(now.saturating_add(wanted)), warnings));
+        return Ok((Expiry::At(now.saturating_add(requested)), warnings));
     };
-    let end = extend(wanted, max, record.created, now, &mut warnings);
-    let end = end.ok_or(Precondition::MaxTtlReached)?;
+    let end = extend(requested, max, record.created, now, &mut warnings);
+    let end = end.ok_or(TokenPrecondition::MaxTtlReached)?;
     Ok((Expiry::At(end), warnings))
 }
 
 /// Returns the time `requested` from now, capped at `max` after `created`. Returns `None` if that
 /// cap has already passed.
 pub(crate) fn extend(
-    wanted: Ttl,
+    requested: Ttl,
     max: Ttl,
     created: UnixMillis,
     now: UnixMillis,
     warnings: &mut Vec<String>,
 ) -> Option<UnixMillis> {
-    let (end, last) = (now.saturating_add(wanted), created.saturating_add(max));
+    let (end, last) = (now.saturating_add(requested), created.saturating_add(max));
     if last <= now {
         return None;
     }
     if end > last {
-        let left = last.remaining(now);
+        let remaining = last.remaining(now);
         warnings.push(format!(
-            "TTL of {wanted} exceeds the time remaining under the max TTL of {max}; it is \
-             capped to {left}"
+            "TTL of {requested} exceeds the time remaining under the max TTL of {max}; it is \
+             capped to {remaining}"
         ));
     }
     Some(end.min(last))
 }
 
 /// Returns the smaller of two optional TTLs.
-pub(super) fn least(one: Option<Ttl>, other: Option<Ttl>) -> Option<Ttl> {
+pub(super) fn min_ttl(one: Option<Ttl>, other: Option<Ttl>) -> Option<Ttl> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),
     }
 }
 
-pub(super) fn cap(what: &str, asked: Ttl, max: Ttl, warnings: &mut Vec<String>) -> Ttl {
-    if asked > max {
+pub(super) fn cap(label: &str, requested: Ttl, max: Ttl, warnings: &mut Vec<String>) -> Ttl {
+    if requested > max {
         warnings.push(format!(
-            "{what} of {asked} exceeds the effective maximum of {max}; it is capped"
+            "{label} of {requested} exceeds the effective maximum of {max}; it is capped"
         ));
     }
-    asked.min(max)
+    requested.min(max)
 }
 
 #[cfg(test)]
@@ -197,12 +197,12 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn of(text: &str) -> TtlRequest {
+    fn ttl_request(text: &str) -> TtlRequest {
         TtlRequest::from(ttl(text))
     }
 
     /// Returns the record of a token with this grant and these requested TTLs.
-    fn record(grant: &Grant, terms: RequestedTtls, config: &TtlConfig) -> TokenRecord {
+    fn record(grant: &GrantedTtl, terms: RequestedTtls, config: &TtlConfig) -> TokenRecord {
         TokenRecord {
             accessor: Some(Accessor::issue(&mut TestRandom::new(1))),
             ancestors: vec![],
@@ -214,8 +214,11 @@ mod tests {
             created: NOW,
             expiry: grant.expiry,
             creation_ttl: grant.ttl,
-            explicit_max_ttl: terms.explicit_max.asked().map(|max| max.min(config.max)),
-            period: terms.period.asked(),
+            explicit_max_ttl: terms
+                .explicit_max
+                .requested()
+                .map(|max| max.min(config.max)),
+            period: terms.period.requested(),
             renewable: true,
             last_renewal: None,
             last_increment: None,
@@ -226,26 +229,26 @@ mod tests {
         }
     }
 
-    fn give(terms: RequestedTtls) -> Grant {
+    fn grant_with_defaults(terms: RequestedTtls) -> GrantedTtl {
         grant(&TtlConfig::default(), terms, NOW)
     }
 
     #[test]
-    fn without_a_wish_the_default_counts() {
-        let grant = give(RequestedTtls::default());
+    fn default_ttl_applies_when_none_is_requested() {
+        let grant = grant_with_defaults(RequestedTtls::default());
         assert_eq!((grant.ttl, grant.warnings.len()), (Some(ttl("768h")), 0));
         // The explicit max TTL caps the default, with a warning even though no TTL was requested.
-        let grant = give(RequestedTtls {
-            explicit_max: of("1h"),
+        let grant = grant_with_defaults(RequestedTtls {
+            explicit_max: ttl_request("1h"),
             ..RequestedTtls::default()
         });
         assert_eq!((grant.ttl, grant.warnings.len()), (Some(ttl("1h")), 1));
     }
 
     #[test]
-    fn a_cap_names_both_numbers() {
-        let grant = give(RequestedTtls {
-            ttl: of("9000h"),
+    fn cap_warning_names_both_ttls() {
+        let grant = grant_with_defaults(RequestedTtls {
+            ttl: ttl_request("9000h"),
             ..RequestedTtls::default()
         });
         assert_eq!(grant.ttl, Some(ttl("768h")));
@@ -256,31 +259,31 @@ mod tests {
     }
 
     #[test]
-    fn root_lives_on_unless_it_asks_not_to() {
+    fn root_token_never_expires_unless_a_ttl_is_requested() {
         let root = RequestedTtls {
             root: true,
             ..RequestedTtls::default()
         };
-        assert_eq!(give(root).expiry, Expiry::Never);
+        assert_eq!(grant_with_defaults(root).expiry, Expiry::Never);
         assert_eq!(
-            give(RequestedTtls {
-                ttl: of("1h"),
+            grant_with_defaults(RequestedTtls {
+                ttl: ttl_request("1h"),
                 ..root
             })
             .ttl,
             Some(ttl("1h"))
         );
         assert_eq!(
-            give(RequestedTtls {
-                period: of("1h"),
+            grant_with_defaults(RequestedTtls {
+                period: ttl_request("1h"),
                 ..root
             })
             .ttl,
             Some(ttl("1h"))
         );
         // The explicit max TTL cannot exceed the system maximum.
-        let grant = give(RequestedTtls {
-            explicit_max: of("9000h"),
+        let grant = grant_with_defaults(RequestedTtls {
+            explicit_max: ttl_request("9000h"),
             ..root
         });
         assert_eq!(grant.ttl, Some(ttl("768h")));
@@ -289,16 +292,17 @@ mod tests {
     #[test]
     fn a_period_is_the_ttl() {
         let terms = RequestedTtls {
-            period: of("1h"),
-            ttl: of("5m"),
+            period: ttl_request("1h"),
+            ttl: ttl_request("5m"),
             ..RequestedTtls::default()
         };
-        let grant = give(terms);
+        let grant = grant_with_defaults(terms);
         assert_eq!(grant.ttl, Some(ttl("1h")));
         let record = record(&grant, terms, &TtlConfig::default());
         // Each renewal grants exactly the period, regardless of the increment and the max TTL.
         let later = NOW.saturating_add(ttl("10000h"));
-        let (end, warnings) = renewal(&TtlConfig::default(), &record, of("9h"), later).unwrap();
+        let (end, warnings) =
+            renewal(&TtlConfig::default(), &record, ttl_request("9h"), later).unwrap();
         assert_eq!(
             (end, warnings.len()),
             (Expiry::At(later.saturating_add(ttl("1h"))), 0)
@@ -310,7 +314,7 @@ mod tests {
         let (end, warnings) = renewal(
             &TtlConfig::default(),
             &record,
-            of("9h"),
+            ttl_request("9h"),
             NOW.saturating_add(ttl("40m")),
         )
         .unwrap();
@@ -323,10 +327,10 @@ mod tests {
     #[test]
     fn renewal_counts_from_now_and_may_shorten() {
         let terms = RequestedTtls {
-            ttl: of("2h"),
+            ttl: ttl_request("2h"),
             ..RequestedTtls::default()
         };
-        let record = record(&give(terms), terms, &TtlConfig::default());
+        let record = record(&grant_with_defaults(terms), terms, &TtlConfig::default());
         let config = TtlConfig::default();
         let renew = |increment, now| renewal(&config, &record, increment, now).unwrap().0;
         let later = NOW.saturating_add(ttl("1h"));
@@ -335,38 +339,38 @@ mod tests {
             Expiry::At(later.saturating_add(ttl("2h")))
         );
         assert_eq!(
-            renew(of("5m"), later),
+            renew(ttl_request("5m"), later),
             Expiry::At(later.saturating_add(ttl("5m")))
         );
         assert_eq!(
-            renew(of("9000h"), later),
+            renew(ttl_request("9000h"), later),
             Expiry::At(NOW.saturating_add(ttl("768h")))
         );
         let past = NOW.saturating_add(ttl("768h"));
         assert_eq!(
-            renewal(&config, &record, of("1h"), past).err(),
-            Some(Precondition::MaxTtlReached)
+            renewal(&config, &record, ttl_request("1h"), past).err(),
+            Some(TokenPrecondition::MaxTtlReached)
         );
         let fixed = TokenRecord {
             renewable: false,
             ..record.clone()
         };
         assert_eq!(
-            renewal(&config, &fixed, of("1h"), NOW).err(),
-            Some(Precondition::NotRenewable)
+            renewal(&config, &fixed, ttl_request("1h"), NOW).err(),
+            Some(TokenPrecondition::NotRenewable)
         );
         let root = TokenRecord {
             expiry: Expiry::Never,
             ..record.clone()
         };
         assert_eq!(
-            renewal(&config, &root, of("1h"), NOW).err(),
-            Some(Precondition::NotRenewable)
+            renewal(&config, &root, ttl_request("1h"), NOW).err(),
+            Some(TokenPrecondition::NotRenewable)
         );
     }
 
     #[test]
-    fn senseless_bounds_are_refused() {
+    fn invalid_ttl_config_is_rejected() {
         assert!(TtlConfig::new(Ttl::ZERO, ttl("1h")).is_err());
         assert!(TtlConfig::new(ttl("2h"), ttl("1h")).is_err());
         assert!(TtlConfig::new(ttl("1h"), ttl("1h")).is_ok());
@@ -397,7 +401,7 @@ mod tests {
             let config = TtlConfig::new(Ttl::from_seconds(default).unwrap(), max).unwrap();
             let terms = RequestedTtls { ttl, explicit_max, period, root };
             let grant = grant(&config, terms, NOW);
-            let asked_nothing = [ttl, explicit_max, period].iter().all(|r| r.asked().is_none());
+            let asked_nothing = [ttl, explicit_max, period].iter().all(|r| r.requested().is_none());
             prop_assert_eq!(grant.expiry == Expiry::Never, root && asked_nothing);
             prop_assert_eq!(grant.ttl.is_none(), grant.expiry == Expiry::Never);
             let Expiry::At(first_end) = grant.expiry else { return Ok(()) };
@@ -414,7 +418,7 @@ mod tests {
                 let (expiry, _) = match renewal(&config, &record, increment, now) {
                     Ok(renewed) => renewed,
                     Err(reason) => {
-                        prop_assert_eq!(reason, Precondition::MaxTtlReached);
+                        prop_assert_eq!(reason, TokenPrecondition::MaxTtlReached);
                         continue;
                     }
                 };

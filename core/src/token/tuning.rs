@@ -79,10 +79,10 @@ pub fn tune(
     let view = permit.context.view;
     let found = view.get::<TokenTunings>(&())?;
     let before = found.as_ref().map(|row| row.value).unwrap_or_default();
-    let asked = |new: Option<TtlRequest>, old: Option<Ttl>| new.map_or(old, TtlRequest::asked);
+    let merge = |new: Option<TtlRequest>, old: Option<Ttl>| new.map_or(old, TtlRequest::requested);
     let tuned = TokenTuning {
-        default_ttl: asked(change.default_ttl, before.default_ttl),
-        max_ttl: asked(change.max_ttl, before.max_ttl),
+        default_ttl: merge(change.default_ttl, before.default_ttl),
+        max_ttl: merge(change.max_ttl, before.max_ttl),
     };
     let max = tuned.max_ttl.unwrap_or(permit.context.ttl.max_ttl());
     if tuned.default_ttl.is_some_and(|default| default > max) {

@@ -35,7 +35,7 @@ impl Cidrs {
             if nets.len() >= BOUND_CIDRS_MAX {
                 return Err(CidrError::TooMany);
             }
-            nets.push(network(text.trim()).ok_or(CidrError::Malformed)?);
+            nets.push(parse_network(text.trim()).ok_or(CidrError::Malformed)?);
         }
         nets.sort_unstable();
         nets.dedup();
@@ -48,7 +48,7 @@ impl Cidrs {
     }
 
     /// Returns whether a client at `address` is allowed.
-    pub fn admit(&self, address: Option<IpAddr>) -> bool {
+    pub fn allows(&self, address: Option<IpAddr>) -> bool {
         if self.is_empty() {
             return true;
         }
@@ -59,24 +59,24 @@ impl Cidrs {
     }
 
     /// Returns whether this list allows every address that `other` allows.
-    pub fn cover(&self, other: &Self) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         let covered = |inner: &IpNet| self.0.iter().any(|net| net.contains(inner));
         self.is_empty() || (!other.is_empty() && other.0.iter().all(covered))
     }
 
     /// Iterates over the blocks as strings.
-    pub fn texts(&self) -> impl Iterator<Item = String> {
+    pub fn to_strings(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(ToString::to_string)
     }
 }
 
 impl fmt::Display for Cidrs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.texts().collect::<Vec<_>>().join(", "))
+        f.write_str(&self.to_strings().collect::<Vec<_>>().join(", "))
     }
 }
 
-fn network(text: &str) -> Option<IpNet> {
+fn parse_network(text: &str) -> Option<IpNet> {
     if text.len() > CIDR_TEXT_BYTES_MAX {
         return None;
     }
@@ -104,14 +104,14 @@ mod tests {
         Cidrs::parse(texts.iter().copied()).unwrap()
     }
 
-    fn admits(texts: &[&str], address: &str) -> bool {
-        cidrs(texts).admit(Some(address.parse().unwrap()))
+    fn is_allowed(texts: &[&str], address: &str) -> bool {
+        cidrs(texts).allows(Some(address.parse().unwrap()))
     }
 
     /// Guards against not canonicalizing the client's address.
     #[test]
-    fn a_bound_admits_what_lies_in_it_alone() {
-        for (net, address, wanted) in [
+    fn only_addresses_in_a_block_are_allowed() {
+        for (net, address, expected) in [
             ("10.0.0.0/8", "10.255.0.1", true),
             ("10.0.0.0/8", "11.0.0.1", false),
             ("10.1.2.3/8", "10.9.9.9", true),
@@ -132,14 +132,14 @@ mod tests {
             ("::/0", "10.0.0.1", false),
             ("::/0", "::ffff:10.0.0.1", false),
         ] {
-            assert_eq!(admits(&[net], address), wanted, "{net} {address}");
+            assert_eq!(is_allowed(&[net], address), expected, "{net} {address}");
         }
-        assert!(cidrs(&[]).admit(None));
-        assert!(!cidrs(&["0.0.0.0/0", "::/0"]).admit(None));
+        assert!(cidrs(&[]).allows(None));
+        assert!(!cidrs(&["0.0.0.0/0", "::/0"]).allows(None));
     }
 
     #[test]
-    fn what_is_no_network_is_refused() {
+    fn invalid_blocks_are_rejected() {
         for text in [
             "",
             "10",
@@ -161,11 +161,11 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_covers_what_is_within_it() {
+    fn list_covers_narrower_lists() {
         let outer = cidrs(&["10.0.0.0/8", "::1"]);
-        assert!(outer.cover(&cidrs(&["10.2.0.0/16"])));
-        assert!(!outer.cover(&cidrs(&["10.2.0.0/16", "11.0.0.0/16"])));
-        assert!(!outer.cover(&cidrs(&[])));
-        assert!(cidrs(&[]).cover(&outer) && cidrs(&[]).cover(&cidrs(&[])));
+        assert!(outer.covers(&cidrs(&["10.2.0.0/16"])));
+        assert!(!outer.covers(&cidrs(&["10.2.0.0/16", "11.0.0.0/16"])));
+        assert!(!outer.covers(&cidrs(&[])));
+        assert!(cidrs(&[]).covers(&outer) && cidrs(&[]).covers(&cidrs(&[])));
     }
 }

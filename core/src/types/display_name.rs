@@ -29,8 +29,8 @@ impl DisplayName {
         let mount = mount.strip_prefix("auth/").unwrap_or(mount);
         let method = mount.chars().map(|c| if c == '/' { '-' } else { c });
         let name = method.chain(['-']).chain(user.chars());
-        let shown = name.map(|c| if c.is_ascii_graphic() { c } else { '-' });
-        let mut name: String = shown.take(DISPLAY_NAME_BYTES_MAX).collect();
+        let printable = name.map(|c| if c.is_ascii_graphic() { c } else { '-' });
+        let mut name: String = printable.take(DISPLAY_NAME_BYTES_MAX).collect();
         if name.ends_with('-') {
             name.pop();
         }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn follows_vault() {
+    fn token_names_match_vault() {
         let name = |text: &str| DisplayName::for_token(text).unwrap().0;
         assert_eq!(name(""), "token");
         assert_eq!(name("ci"), "token-ci");

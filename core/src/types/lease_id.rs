@@ -43,25 +43,25 @@ impl LeaseId {
     /// Parses a lease ID.
     pub fn parse(text: &str) -> Result<Self, LeaseIdError> {
         let (path, suffix) = text.rsplit_once('/').ok_or(LeaseIdError::Suffix)?;
-        Self::of(Path::parse(path)?, suffix)
+        Self::from_parts(Path::parse(path)?, suffix)
     }
 
     /// Returns the ID of a token's own lease, under the token's source path.
-    pub fn of_token(path: Path, hash: &NameHash) -> Self {
+    pub fn for_token(path: Path, hash: &NameHash) -> Self {
         let suffix = format!("h{}", hex::encode(hash.as_bytes()));
         Self { path, suffix }
     }
 
     /// Returns whether this is the ID of a token's own lease.
-    pub fn is_of_token(&self) -> bool {
-        is_of_token(&self.suffix)
+    pub fn is_token_lease(&self) -> bool {
+        is_token_suffix(&self.suffix)
     }
 
     /// Validates `suffix` and combines it with `path`.
-    pub fn of(path: Path, suffix: &str) -> Result<Self, LeaseIdError> {
-        let fits = suffix.len() == LEASE_ID_RANDOM_CHARS
+    pub fn from_parts(path: Path, suffix: &str) -> Result<Self, LeaseIdError> {
+        let is_random_suffix = suffix.len() == LEASE_ID_RANDOM_CHARS
             && suffix.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        if !fits && !is_of_token(suffix) {
+        if !is_random_suffix && !is_token_suffix(suffix) {
             return Err(LeaseIdError::Suffix);
         }
         Ok(Self {
@@ -91,7 +91,7 @@ impl LeaseId {
     }
 }
 
-fn is_of_token(suffix: &str) -> bool {
+fn is_token_suffix(suffix: &str) -> bool {
     let hash = suffix.strip_prefix('h').unwrap_or_default();
     let hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     hash.len() == TOKEN_LEASE_HASH_CHARS && hash.bytes().all(hex)
@@ -109,7 +109,7 @@ mod tests {
     use crate::testing::TestRandom;
 
     #[test]
-    fn issued_ids_are_read_back() {
+    fn issued_ids_round_trip() {
         let path = Path::parse("db/prod").unwrap();
         let id = LeaseId::issue(path, &mut TestRandom::new(1));
         assert!(id.text().starts_with("db/prod/"));
@@ -120,14 +120,14 @@ mod tests {
     }
 
     #[test]
-    fn leases_of_tokens_are_told_apart() {
+    fn token_lease_ids_are_recognized() {
         let path = Path::parse("auth/token/create").unwrap();
         let hash = NameHash::from_slice(&[0xab; 16]).unwrap();
-        let id = LeaseId::of_token(path.clone(), &hash);
+        let id = LeaseId::for_token(path.clone(), &hash);
         assert_eq!(id.text(), format!("auth/token/create/h{}", "ab".repeat(16)));
         assert_eq!(LeaseId::parse(&id.text()), Ok(id.clone()));
-        assert!(id.is_of_token());
-        assert!(!LeaseId::issue(path, &mut TestRandom::new(1)).is_of_token());
+        assert!(id.is_token_lease());
+        assert!(!LeaseId::issue(path, &mut TestRandom::new(1)).is_token_lease());
         for suffix in ["h", &"ab".repeat(16), &format!("h{}", "AB".repeat(16))] {
             let text = format!("auth/{suffix}");
             assert_eq!(LeaseId::parse(&text), Err(LeaseIdError::Suffix), "{text}");
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_server_does_not_make_is_refused() {
+    fn malformed_ids_are_rejected() {
         let suffix = "a".repeat(24);
         for text in ["", "a", &suffix, &format!("a/{suffix}b"), "a/b", "a/short."] {
             assert_eq!(LeaseId::parse(text), Err(LeaseIdError::Suffix), "{text}");

@@ -18,7 +18,7 @@ pub const TOKEN_ID_CUSTOM_BYTES_MIN: usize = 4;
 /// Maximum length of a custom token ID.
 pub const TOKEN_ID_CUSTOM_BYTES_MAX: usize = 256;
 /// Maximum number of tokens scanned to find another root token when one is revoked.
-pub const ROOT_TOKENS_LOOK_ROWS_MAX: usize = 10_000;
+pub const ROOT_TOKEN_SCAN_ROWS_MAX: usize = 10_000;
 /// Maximum length of the path, and of the deciding rule, in a denial message.
 pub const DENIAL_PART_BYTES_MAX: usize = 600;
 /// Length of a token accessor.
@@ -45,7 +45,7 @@ pub const BATCH_TTL_SECONDS_MAX: u64 = TTL_SYSTEM_SECONDS_DEFAULT;
 /// evaluate the two expiry times at the same instant.
 pub const TOKEN_PATH_TOMBSTONE_MARGIN_MS: u64 = 3_600_000;
 /// Maximum number of rows scanned for one page of a filtered token listing.
-pub const TOKENS_LOOKED_AT_MAX: usize = 1_000;
+pub const TOKENS_SCANNED_MAX: usize = 1_000;
 
 /// Maximum length of a policy name.
 pub const POLICY_NAME_BYTES_MAX: usize = 256;
@@ -100,21 +100,21 @@ pub const CREDENTIAL_RETRY_MS_MIN: u64 = 10_000;
 /// Maximum backoff between revocation attempts: one day.
 pub const CREDENTIAL_RETRY_MS_MAX: u64 = 24 * 3_600_000;
 /// Number of rejected revocations after which a credential is reported as irrevocable.
-pub const CREDENTIAL_REFUSALS_MAX: u32 = 6;
+pub const CREDENTIAL_REVOKE_FAILURES_MAX: u32 = 6;
 /// Maximum stored length of an external service's error message.
 pub const CREDENTIAL_PROBLEM_BYTES_MAX: usize = 512;
 /// Maximum number of paths in one capabilities request.
 pub const CAPABILITY_PATHS_MAX: usize = 256;
 /// Maximum number of rules checked for shadowing when testing access under a prefix. Each check may
 /// scan all rules, so further rules are assumed to grant access.
-pub const ACL_RULES_LOOKED_INTO_MAX: usize = 32;
+pub const ACL_SHADOW_CHECKS_MAX: usize = 32;
 /// Maximum number of entries in the ACL cache, counting policy sets and per-entity ACLs.
-pub const ACLS_KEPT_MAX: usize = 8_192;
+pub const ACL_CACHE_ENTRIES_MAX: usize = 8_192;
 /// Maximum number of decoded rows cached per table.
-pub const ROWS_KEPT_MAX: usize = 8_192;
+pub const ROW_CACHE_ENTRIES_MAX: usize = 8_192;
 /// Maximum total size of the policy texts in the ACL cache. The compiled form is several times
 /// larger.
-pub const ACLS_KEPT_TEXT_BYTES_MAX: usize = 16 << 20;
+pub const ACL_CACHE_TEXT_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of leases that a token without `sudo` can revoke by one prefix.
 pub const LEASES_REVOKED_AT_ONCE_MAX: usize = 256;
 /// Maximum number of leases that one keep-alive message renews.
@@ -188,9 +188,9 @@ pub const EVENT_BYTES_MAX: u64 = 256 << 20;
 /// Age after which events are deleted, regardless of total size.
 pub const EVENT_AGE_MS_MAX: u64 = 3_600_000;
 /// Events are deleted in contiguous segments. A new segment starts after this many bytes.
-pub const EVENT_STRETCH_BYTES: u64 = 4 << 20;
+pub const EVENT_SEGMENT_BYTES: u64 = 4 << 20;
 /// A new segment of events also starts after this much time.
-pub const EVENT_STRETCH_MS: u64 = 60_000;
+pub const EVENT_SEGMENT_MS: u64 = 60_000;
 /// Maximum number of event rows measured in one pass over the end of the table.
 pub const EVENT_ROWS_COUNTED_MAX: usize = 4_096;
 /// Maximum number of event rows read at once.

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_hold() {
+    fn limits_are_enforced() {
         assert!(one("team", "payments\n").is_ok());
         assert_eq!(one("", "x"), Err(MetaError::Key));
         assert_eq!(one("a\nb", "x"), Err(MetaError::Key));

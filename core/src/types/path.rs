@@ -43,12 +43,12 @@ pub enum PathError {
 impl Path {
     /// Parses a path. Invalid input is rejected, never normalized.
     pub fn parse(text: &str) -> Result<Self, PathError> {
-        Self::within(text, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError::Length)
+        Self::parse_with_limits(text, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError::Length)
     }
 
     /// Parses a logical path: a mount path and the remainder, which together have higher limits.
     pub fn parse_logical(text: &str) -> Result<Self, PathError> {
-        Self::within(
+        Self::parse_with_limits(
             text,
             LOGICAL_PATH_BYTES_MAX,
             LOGICAL_PATH_SEGMENTS_MAX,
@@ -62,14 +62,14 @@ impl Path {
         Self(text.to_owned())
     }
 
-    fn within(
+    fn parse_with_limits(
         text: &str,
         bytes_max: usize,
         segments_max: usize,
-        beyond: PathError,
+        length_error: PathError,
     ) -> Result<Self, PathError> {
         if text.is_empty() || text.len() > bytes_max {
-            return Err(beyond);
+            return Err(length_error);
         }
         let mut count = 0;
         for segment in text.split('/') {
@@ -83,7 +83,7 @@ impl Path {
             }
         }
         if count > segments_max {
-            return Err(beyond);
+            return Err(length_error);
         }
         Ok(Self(text.to_owned()))
     }
@@ -116,27 +116,27 @@ mod tests {
         for good in ["a", "db/prod", "a/b.c/...", "ünï/code", "a b/%2e%2e", "*/+"] {
             assert_eq!(Path::parse(good).unwrap().as_str(), good);
         }
-        let refused = |text: &str| Path::parse(text).unwrap_err();
-        assert_eq!(refused(""), PathError::Length);
+        let parse_error = |text: &str| Path::parse(text).unwrap_err();
+        assert_eq!(parse_error(""), PathError::Length);
         for text in ["/", "/a", "a/", "a//b"] {
-            assert_eq!(refused(text), PathError::EmptySegment, "{text}");
+            assert_eq!(parse_error(text), PathError::EmptySegment, "{text}");
         }
         for text in [".", "..", "a/../b", "a/."] {
-            assert_eq!(refused(text), PathError::Dots, "{text}");
+            assert_eq!(parse_error(text), PathError::Dots, "{text}");
         }
         for text in ["a\0", "a/\n", "\u{7f}", "a\u{85}b"] {
-            assert_eq!(refused(text), PathError::Characters);
+            assert_eq!(parse_error(text), PathError::Characters);
         }
-        assert_eq!(refused(&"a".repeat(257)), PathError::Segment);
-        assert_eq!(refused(&vec!["a"; 33].join("/")), PathError::Length);
-        assert_eq!(refused(&"a/".repeat(PATH_BYTES_MAX)), PathError::Length);
+        assert_eq!(parse_error(&"a".repeat(257)), PathError::Segment);
+        assert_eq!(parse_error(&vec!["a"; 33].join("/")), PathError::Length);
+        assert_eq!(parse_error(&"a/".repeat(PATH_BYTES_MAX)), PathError::Length);
         assert!(Path::parse(&vec!["a"; 32].join("/")).is_ok());
         // The longest name of a Kubernetes object.
         assert!(Path::parse(&"a".repeat(253)).is_ok());
     }
 
     #[test]
-    fn a_logical_path_has_room_for_the_longest_mount_and_name() {
+    fn logical_path_fits_the_longest_mount_and_name() {
         let longest = [vec!["a".repeat(255); 4].join("/"), "b".to_owned()].concat();
         assert_eq!(longest.len(), PATH_BYTES_MAX);
         for (mount, name) in [
@@ -146,20 +146,20 @@ mod tests {
             assert!(Path::parse(mount).is_ok() && Path::parse(name).is_ok());
             let path = format!("{mount}/undelete/{name}");
             assert!(Path::parse(&path).is_err() && Path::parse_logical(&path).is_ok());
-            let refused = Path::parse_logical(&format!("{path}/{}", "a/".repeat(20)));
-            assert!(refused.is_err());
+            let result = Path::parse_logical(&format!("{path}/{}", "a/".repeat(20)));
+            assert!(result.is_err());
         }
     }
 
     #[test]
-    fn debug_shows_nothing() {
+    fn debug_hides_the_path() {
         let path = Path::parse("canary").unwrap();
         assert_eq!(format!("{path:?}"), "Path(..)");
     }
 
     proptest! {
         #[test]
-        fn a_path_is_its_segments(text in "[a-c./\\n]{0,12}") {
+        fn segments_round_trip(text in "[a-c./\\n]{0,12}") {
             if let Ok(path) = Path::parse(&text) {
                 let segments: Vec<_> = path.segments().collect();
                 prop_assert_eq!(segments.join("/"), text);

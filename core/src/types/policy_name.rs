@@ -101,14 +101,14 @@ pub enum PolicySetError {
 impl PolicySet {
     /// Creates a set from `names`.
     pub fn new(names: impl IntoIterator<Item = PolicyName>) -> Result<Self, PolicySetError> {
-        let set = Self::of(names.into_iter().collect());
+        let set = Self::normalized(names.into_iter().collect());
         match set.0.len() > POLICIES_MAX {
             true => Err(PolicySetError::TooMany),
             false => Ok(set),
         }
     }
 
-    fn of(mut names: Vec<PolicyName>) -> Self {
+    fn normalized(mut names: Vec<PolicyName>) -> Self {
         names.sort();
         names.dedup();
         match names.iter().any(PolicyName::is_root) {
@@ -119,7 +119,7 @@ impl PolicySet {
 
     /// Returns the union of both sets. The result is not subject to the size limit.
     pub fn union(&self, other: &Self) -> Self {
-        Self::of(self.iter().chain(other.iter()).cloned().collect())
+        Self::normalized(self.iter().chain(other.iter()).cloned().collect())
     }
 
     /// Parses the names and creates a set from them.
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_folds_to_root_is_refused() {
+    fn unicode_lookalikes_of_root_are_rejected() {
         // Full-width letters, Cyrillic o, accents, combining marks, no-break and zero-width spaces,
         // control characters, the Kelvin sign and the long s.
         for text in [
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_is_sorted_and_root_swallows() {
+    fn set_is_sorted_and_root_replaces_other_policies() {
         assert_eq!(texts(&set(&["b", "A", " a", "b "])), ["a", "b"]);
         assert_eq!(texts(&set(&["b", " ROOT"])), ["root"]);
         assert_eq!(texts(&set(&["root"]).with_default().unwrap()), ["root"]);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_hold() {
+    fn limits_are_enforced() {
         assert_eq!(PolicyName::parse("  "), Err(PolicyNameError::Empty));
         assert_eq!(
             PolicyName::parse(&"a".repeat(257)),

@@ -12,7 +12,7 @@ impl UnixMillis {
         let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
         let (whole, fraction) = time.split_once('.').unwrap_or((time, "0"));
         let [hour, minute, second] = numbers(whole, ':', [2, 2, 2])?;
-        let days = days_in(year, month)?;
+        let days = days_in_month(year, month)?;
         // A leap second is treated as the following second.
         if !(1..=days).contains(&day) || hour > 23 || minute > 59 || second > 60 {
             return None;
@@ -42,8 +42,8 @@ impl UnixMillis {
 }
 
 /// Parses `N` fixed-width numbers divided by `separator`.
-fn numbers<const N: usize>(text: &str, between: char, digits: [usize; N]) -> Option<[i64; N]> {
-    let mut parts = text.split(between);
+fn numbers<const N: usize>(text: &str, separator: char, digits: [usize; N]) -> Option<[i64; N]> {
+    let mut parts = text.split(separator);
     let mut all = [0; N];
     for (slot, digits) in all.iter_mut().zip(digits) {
         let part = parts.next()?;
@@ -59,7 +59,7 @@ const fn is_leap(year: i64) -> bool {
     year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
 }
 
-const fn days_in(year: i64, month: i64) -> Option<i64> {
+const fn days_in_month(year: i64, month: i64) -> Option<i64> {
     Some(match month {
         2 if is_leap(year) => 29,
         2 => 28,
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_read() {
+    fn parses_timestamps() {
         for (text, expected) in [
             ("1970-01-01T00:00:00Z", Some(0)),
             ("2000-02-29T12:00:00Z", Some(951_825_600_000)),

@@ -19,14 +19,15 @@ pub struct RoleNameError;
 impl RoleName {
     /// Parses a role name.
     pub fn parse(text: &str) -> Result<Self, RoleNameError> {
-        let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
-        let end = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+        let is_valid_edge =
+            |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
         let bytes = text.as_bytes();
-        let fits = bytes.len() <= ROLE_NAME_BYTES_MAX
-            && bytes.iter().copied().all(inner)
-            && end(bytes.first())
-            && end(bytes.last());
-        fits.then(|| Self(text.to_owned())).ok_or(RoleNameError)
+        let is_valid = bytes.len() <= ROLE_NAME_BYTES_MAX
+            && bytes.iter().copied().all(is_allowed)
+            && is_valid_edge(bytes.first())
+            && is_valid_edge(bytes.last());
+        is_valid.then(|| Self(text.to_owned())).ok_or(RoleNameError)
     }
 
     /// Returns the name as a string.

@@ -177,24 +177,24 @@ pub enum TtlRequest {
     #[default]
     Default,
     /// Use this duration, which is never zero.
-    Of(Ttl),
+    Explicit(Ttl),
 }
 
 impl TtlRequest {
     /// Converts an optional duration from a request.
     pub const fn new(ttl: Option<Ttl>) -> Self {
         match ttl {
-            Some(ttl) if !ttl.is_zero() => Self::Of(ttl),
+            Some(ttl) if !ttl.is_zero() => Self::Explicit(ttl),
             _ => Self::Default,
         }
     }
 
     /// Returns the requested duration, or `None` for the default.
-    pub const fn asked(self) -> Option<Ttl> {
+    pub const fn requested(self) -> Option<Ttl> {
         match self {
             Self::Default => None,
-            Self::Of(ttl) if ttl.is_zero() => None,
-            Self::Of(ttl) => Some(ttl),
+            Self::Explicit(ttl) if ttl.is_zero() => None,
+            Self::Explicit(ttl) => Some(ttl),
         }
     }
 }
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_the_forms_of_the_api() {
+    fn parses_api_durations() {
         assert_eq!(seconds("90"), Ok(90));
         assert_eq!(seconds("60s"), Ok(60));
         assert_eq!(seconds("20m"), Ok(1200));
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_the_rest() {
+    fn rejects_invalid_durations() {
         for text in ["-1", "-1h", "-0", "-"] {
             assert_eq!(seconds(text), Err(TtlError::Negative), "{text}");
         }
@@ -298,15 +298,15 @@ mod tests {
     }
 
     #[test]
-    fn zero_asks_for_the_default() {
+    fn zero_means_the_default() {
         assert_eq!("0".parse(), Ok(TtlRequest::Default));
         assert_eq!("".parse(), Ok(TtlRequest::Default));
         assert_eq!(TtlRequest::from(Ttl::ZERO), TtlRequest::Default);
-        assert_eq!(TtlRequest::Of(Ttl::ZERO).asked(), None);
+        assert_eq!(TtlRequest::Explicit(Ttl::ZERO).requested(), None);
     }
 
     #[test]
-    fn an_expiry_ends_at_its_moment() {
+    fn expiry_time_is_inclusive() {
         let end = Expiry::At(UnixMillis::new(1000));
         assert!(!end.is_past(UnixMillis::new(999)));
         assert!(end.is_past(UnixMillis::new(1000)));
@@ -317,20 +317,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn display_is_read_back(seconds in 0..=TTL_SECONDS_MAX) {
+        fn display_round_trips(seconds in 0..=TTL_SECONDS_MAX) {
             let ttl = Ttl::from_seconds(seconds)?;
             prop_assert_eq!(ttl.to_string().parse::<Ttl>(), Ok(ttl));
         }
 
         #[test]
-        fn no_text_panics_or_passes_the_maximum(text in ".{0,70}") {
+        fn parsing_never_panics_or_exceeds_the_maximum(text in ".{0,70}") {
             if let Ok(ttl) = text.parse::<Ttl>() {
                 prop_assert!(ttl.as_seconds() <= TTL_SECONDS_MAX);
             }
         }
 
         #[test]
-        fn adding_never_goes_back(now: u64, seconds in 0..=TTL_SECONDS_MAX) {
+        fn addition_never_wraps(now: u64, seconds in 0..=TTL_SECONDS_MAX) {
             let (now, ttl) = (UnixMillis::new(now), Ttl::from_seconds(seconds)?);
             prop_assert!(now.saturating_add(ttl) >= now);
             if let Some(then) = now.checked_add(ttl) {

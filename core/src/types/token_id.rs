@@ -88,7 +88,7 @@ impl TokenId {
     }
 
     /// Encodes an encrypted batch token as an ID. Returns `None` if it would be too long.
-    pub fn of_batch(sealed: &[u8]) -> Option<Self> {
+    pub fn from_batch(sealed: &[u8]) -> Option<Self> {
         if sealed.len() > BATCH_SEALED_BYTES_MAX {
             return None;
         }
@@ -105,31 +105,31 @@ impl TokenId {
     }
 
     /// Returns whether `text` starts like a token issued by Tenure or Vault.
-    pub fn is_like_issued(text: &str) -> bool {
+    pub fn looks_like_token(text: &str) -> bool {
         let start = text.split_once('.').map(|(start, _)| start);
         matches!(start, Some("hvs" | "hvb" | "hvr" | "s" | "b" | "r"))
     }
 
     /// Replaces each word in `text` that looks like a token with the result of `replacement`. Users
     /// sometimes put a token where a path or name belongs.
-    pub fn hidden_in<'t>(text: &'t str, shown: impl Fn(&str) -> String) -> Cow<'t, str> {
-        let ends = |next: char| !next.is_ascii_alphanumeric() && !"._-=".contains(next);
-        let words = || text.split(ends);
-        if !words().any(Self::is_like_issued) {
+    pub fn redact<'t>(text: &'t str, replacement: impl Fn(&str) -> String) -> Cow<'t, str> {
+        let is_separator = |next: char| !next.is_ascii_alphanumeric() && !"._-=".contains(next);
+        let words = || text.split(is_separator);
+        if !words().any(Self::looks_like_token) {
             return Cow::Borrowed(text);
         }
-        let mut hidden = String::with_capacity(text.len());
-        for piece in text.split_inclusive(ends) {
-            let word = piece.trim_end_matches(ends);
-            match Self::is_like_issued(word) {
+        let mut redacted = String::with_capacity(text.len());
+        for piece in text.split_inclusive(is_separator) {
+            let word = piece.trim_end_matches(is_separator);
+            match Self::looks_like_token(word) {
                 true => {
-                    hidden.push_str(&shown(word));
-                    hidden.push_str(piece.strip_prefix(word).unwrap_or_default());
+                    redacted.push_str(&replacement(word));
+                    redacted.push_str(piece.strip_prefix(word).unwrap_or_default());
                 }
-                false => hidden.push_str(piece),
+                false => redacted.push_str(piece),
             }
         }
-        Cow::Owned(hidden)
+        Cow::Owned(redacted)
     }
 
     /// Decodes the ciphertext of a batch token. Returns `None` for other IDs and for non-canonical
@@ -165,8 +165,9 @@ impl Accessor {
 
     /// Parses an accessor. Returns `None` if `text` is malformed.
     pub fn parse(text: &str) -> Option<Self> {
-        let fits = text.len() == ACCESSOR_CHARS && text.bytes().all(|b| b.is_ascii_alphanumeric());
-        fits.then(|| Self(text.to_owned()))
+        let is_valid =
+            text.len() == ACCESSOR_CHARS && text.bytes().all(|b| b.is_ascii_alphanumeric());
+        is_valid.then(|| Self(text.to_owned()))
     }
 
     /// Returns the accessor as a string.
@@ -188,7 +189,7 @@ mod tests {
     use crate::testing::TestRandom;
 
     #[test]
-    fn issued_ids_are_read_back() {
+    fn issued_ids_round_trip() {
         let mut random = TestRandom::new(7);
         let id = TokenId::issue(&mut random);
         assert!(id.expose().starts_with("hvs."));
@@ -200,8 +201,8 @@ mod tests {
     }
 
     #[test]
-    fn batch_tokens_have_one_spelling_and_a_bound() {
-        let id = TokenId::of_batch(&[0xfb, 1, 2, 3]).unwrap();
+    fn batch_token_encoding_is_canonical_and_bounded() {
+        let id = TokenId::from_batch(&[0xfb, 1, 2, 3]).unwrap();
         assert_eq!(id.expose(), "hvb.-wECAw");
         assert!(id.is_batch());
         assert_eq!(id.sealed_batch().unwrap(), [0xfb, 1, 2, 3]);
@@ -214,27 +215,27 @@ mod tests {
         ] {
             assert_eq!(TokenId::parse(text).unwrap().sealed_batch(), None, "{text}");
         }
-        let longest = TokenId::of_batch(&[7; BATCH_SEALED_BYTES_MAX]).unwrap();
+        let longest = TokenId::from_batch(&[7; BATCH_SEALED_BYTES_MAX]).unwrap();
         assert!(TokenId::parse(longest.expose()).is_ok());
         assert!(longest.expose().len() > TOKEN_ID_BYTES_MAX - 4);
-        assert_eq!(TokenId::of_batch(&[7; BATCH_SEALED_BYTES_MAX + 1]), None);
+        assert_eq!(TokenId::from_batch(&[7; BATCH_SEALED_BYTES_MAX + 1]), None);
     }
 
     #[test]
-    fn what_may_be_a_token_is_told_by_its_beginning() {
+    fn tokens_are_recognized_by_prefix() {
         for text in ["hvs.abc", "hvb.abc", "s.abc", "b.x"] {
-            assert!(TokenId::is_like_issued(text), "{text}");
+            assert!(TokenId::looks_like_token(text), "{text}");
         }
         for text in ["hvs", "sys", "auth.d", "app.s.x", ".s", ""] {
-            assert!(!TokenId::is_like_issued(text), "{text}");
+            assert!(!TokenId::looks_like_token(text), "{text}");
         }
     }
 
     #[test]
-    fn tokens_are_hidden_wherever_they_stand() {
-        let hidden =
-            |text| TokenId::hidden_in(text, |token| format!("<{}>", token.len())).into_owned();
-        for (text, wanted) in [
+    fn tokens_are_redacted_anywhere_in_a_string() {
+        let redact =
+            |text| TokenId::redact(text, |token| format!("<{}>", token.len())).into_owned();
+        for (text, expected) in [
             ("auth/token/revoke/hvs.abc", "auth/token/revoke/<7>"),
             (
                 "no rule for \"s.a-b_c/x\" of hvb.AA==.",
@@ -243,12 +244,12 @@ mod tests {
             ("app.s.x/é.s.y", "app.s.x/é.s.y"),
             ("", ""),
         ] {
-            assert_eq!(hidden(text), wanted);
+            assert_eq!(redact(text), expected);
         }
     }
 
     #[test]
-    fn ids_of_vault_are_accepted() {
+    fn vault_token_ids_are_accepted() {
         for text in ["s.abc", "hvb.AAA_-=", "root", "x", &"a".repeat(4096)] {
             assert!(TokenId::parse(text).is_ok(), "{text}");
         }
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn chosen_ids_are_bounded_and_have_no_dot() {
+    fn custom_ids_are_bounded_and_have_no_dot() {
         assert!(TokenId::custom("root").is_ok());
         assert_eq!(TokenId::custom("hvs.mine"), Err(TokenIdError::CustomDot));
         assert_eq!(TokenId::custom("abc"), Err(TokenIdError::CustomLength));
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_shows_nothing() {
+    fn debug_hides_ids_and_accessors() {
         let id = TokenId::custom("canary").unwrap();
         assert_eq!(format!("{id:?}"), "TokenId(..)");
         let accessor = Accessor::issue(&mut TestRandom::new(1));

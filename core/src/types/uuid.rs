@@ -70,7 +70,7 @@ uuid!(
 
 impl MountId {
     /// Derives a built-in mount's ID, a version 8 UUID, from the hash of its name.
-    pub fn of_name(name: &NameHash) -> Self {
+    pub fn from_name_hash(name: &NameHash) -> Self {
         let mut bytes = *name.as_bytes();
         bytes[6] = bytes[6] & 0x0f | 0x80;
         bytes[8] = bytes[8] & 0x3f | 0x80;
@@ -94,8 +94,8 @@ mod tests {
         assert_eq!(MountId::from_slice(id.as_bytes()), Some(id));
         assert_eq!(MountId::from_slice(b"short"), None);
         assert_eq!(MountId::parse(&text), Some(id));
-        for wrong in ["", "x", &text.to_uppercase(), &text.replace('-', "")] {
-            assert_eq!(MountId::parse(wrong), None, "{wrong}");
+        for invalid in ["", "x", &text.to_uppercase(), &text.replace('-', "")] {
+            assert_eq!(MountId::parse(invalid), None, "{invalid}");
         }
     }
 }

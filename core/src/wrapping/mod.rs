@@ -9,12 +9,12 @@ use std::num::NonZeroU32;
 use crate::{
     policy::Operation,
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{
         CubbyholeRecord, CubbyholeSecretKey, CubbyholeSecretRecord, CubbyholeSecrets, Cubbyholes,
         TokenRecord, Txn,
     },
-    token::{self, Action, Context, Entry, ErrorKind, Plan, RequiredAccess},
+    token::{self, Action, Context, ErrorKind, Plan, RequiredAccess, TokenEntry},
     types::{
         Accessor, Cidrs, DisplayName, Expiry, Meta, PolicySet, Secret, TokenId, Ttl, UnixMillis,
         limits::CUBBYHOLE_BYTES_MAX,
@@ -25,7 +25,7 @@ use crate::{
 const RESPONSE: &str = "response";
 
 /// The error for every token that cannot be unwrapped, in Vault's wording.
-pub const INVALID: Refusal = Refusal::new(
+pub const INVALID: RequestError = RequestError::new(
     ErrorKind::InvalidArgument,
     "INVALID_WRAPPING_TOKEN",
     "wrapping token is not valid or does not exist",
@@ -33,7 +33,7 @@ pub const INVALID: Refusal = Refusal::new(
 
 /// The wrapping actions that policies authorize.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UseWrapping {
+pub enum WrappingAction {
     /// Wrap data that the caller sends.
     Wrap,
     /// Unwrap a token other than the caller's.
@@ -44,7 +44,7 @@ pub enum UseWrapping {
     Rewrap,
 }
 
-impl Action for UseWrapping {
+impl Action for WrappingAction {
     fn required_access(&self) -> RequiredAccess<'_> {
         let path = match self {
             Self::Wrap => "sys/wrapping/wrap",
@@ -69,7 +69,7 @@ pub struct WrappingInfo {
 
 /// A new wrapping token.
 #[derive(Clone, Debug)]
-pub struct Wrapped {
+pub struct WrappingToken {
     /// The token ID. It is not stored and cannot be retrieved later.
     pub token: TokenId,
     /// The token's accessor.
@@ -89,20 +89,22 @@ pub fn wrap(
     ttl: Ttl,
     response: Secret<Vec<u8>>,
     random: &mut dyn Random,
-) -> Result<Plan<Wrapped>, Refusal> {
+) -> Result<Plan<WrappingToken>, RequestError> {
     let bytes = RESPONSE.len() + response.expose().len();
     if bytes > CUBBYHOLE_BYTES_MAX {
         let message =
             format!("the response is too large to wrap: the limit is {CUBBYHOLE_BYTES_MAX} bytes");
-        return Err(Refusal::new(ErrorKind::InvalidArgument, "TOO_LARGE", "").saying(message));
+        return Err(
+            RequestError::new(ErrorKind::InvalidArgument, "TOO_LARGE", "").with_message(message),
+        );
     }
     // Cap the TTL, or even an unprivileged caller could store data here for centuries.
     let ttl = ttl.min(context.ttl.max_ttl());
     let record = record(context, path, ttl, random);
-    let made = token::issue(context, None, record, None, Vec::new(), random)?;
-    let (mut txn, made) = (made.txn, made.response);
+    let issued = token::issue(context, None, record, None, Vec::new(), random)?;
+    let (mut txn, issued) = (issued.txn, issued.response);
     let barrier = context.view.barrier();
-    let hash = barrier.token_hash(&made.id);
+    let hash = barrier.token_hash(&issued.id);
     let count = CubbyholeRecord {
         rows: 1,
         bytes,
@@ -117,9 +119,9 @@ pub fn wrap(
     txn.insert::<CubbyholeSecrets>(barrier, &key, &secret, random)?;
     Ok(Plan {
         txn,
-        response: Wrapped {
-            token: made.id,
-            accessor: made.info.accessor,
+        response: WrappingToken {
+            token: issued.id,
+            accessor: issued.info.accessor,
             info: WrappingInfo {
                 creation_path: path.to_owned(),
                 creation_time: context.now,
@@ -163,16 +165,16 @@ pub fn unwrap(
     context: Context<'_>,
     id: &TokenId,
     random: &mut dyn Random,
-) -> Result<Plan<Secret<Vec<u8>>>, Refusal> {
+) -> Result<Plan<Secret<Vec<u8>>>, RequestError> {
     let entry = find(context, id)?;
-    end(context, &entry, random)
+    take_response(context, &entry, random)
 }
 
 /// Returns the details of a wrapping token without spending its use.
 ///
 /// # Errors
 /// Same as [`unwrap`].
-pub fn lookup(context: Context<'_>, id: &TokenId) -> Result<WrappingInfo, Refusal> {
+pub fn lookup(context: Context<'_>, id: &TokenId) -> Result<WrappingInfo, RequestError> {
     find(context, id).map(|entry| info(&entry))
 }
 
@@ -184,17 +186,17 @@ pub fn rewrap(
     context: Context<'_>,
     id: &TokenId,
     random: &mut dyn Random,
-) -> Result<Plan<Wrapped>, Refusal> {
+) -> Result<Plan<WrappingToken>, RequestError> {
     let entry = find(context, id)?;
-    let ended = end(context, &entry, random)?;
+    let taken = take_response(context, &entry, random)?;
     let info = info(&entry);
     let path = &info.creation_path;
-    let mut plan = wrap(context, path, info.ttl, ended.response, random)?;
-    plan.txn.append(ended.txn);
+    let mut plan = wrap(context, path, info.ttl, taken.response, random)?;
+    plan.txn.append(taken.txn);
     Ok(plan)
 }
 
-fn info(entry: &Entry) -> WrappingInfo {
+fn info(entry: &TokenEntry) -> WrappingInfo {
     let record = entry.record();
     WrappingInfo {
         creation_path: record.path.clone(),
@@ -204,17 +206,18 @@ fn info(entry: &Entry) -> WrappingInfo {
 }
 
 /// Returns the valid wrapping token with this ID. No other kind of token can have its policy.
-fn find(context: Context<'_>, id: &TokenId) -> Result<Entry, Refusal> {
+fn find(context: Context<'_>, id: &TokenId) -> Result<TokenEntry, RequestError> {
     let found = token::find(context, id)?;
-    let wraps = |entry: &Entry| entry.record().policies == PolicySet::response_wrapping();
-    found.filter(wraps).ok_or(INVALID)
+    let is_wrapping_token =
+        |entry: &TokenEntry| entry.record().policies == PolicySet::response_wrapping();
+    found.filter(is_wrapping_token).ok_or(INVALID)
 }
 
-fn end(
+fn take_response(
     context: Context<'_>,
-    entry: &Entry,
+    entry: &TokenEntry,
     random: &mut dyn Random,
-) -> Result<Plan<Secret<Vec<u8>>>, Refusal> {
+) -> Result<Plan<Secret<Vec<u8>>>, RequestError> {
     let view = context.view;
     let key = CubbyholeSecretKey::new(view.barrier(), *entry.hash(), RESPONSE);
     let row = view.get::<CubbyholeSecrets>(&key)?.ok_or(INVALID)?;

@@ -5,107 +5,115 @@ use crate::{
     policy::{DeletePolicy, WritePolicy, delete, write},
     state::{CleanupQueue, CleanupTask},
     token::{
-        Create, CreatePath, CreateRequest, Lookup, Target, authorize, identify, spend_use,
+        Create, CreatePath, CreateRequest, Lookup, TokenTarget, authorize, identify, spend_use,
         tests::TestCluster,
     },
     types::{PolicyName, TtlRequest},
 };
 
-const ANSWER: &[u8] = br#"{"response":"{}"}"#;
+const RESPONSE_JSON: &[u8] = br#"{"response":"{}"}"#;
 
 fn seconds(seconds: u64) -> Ttl {
     Ttl::from_seconds(seconds).unwrap()
 }
 
-fn wrapped(world: &mut TestCluster) -> Wrapped {
-    let answer = Secret::new(ANSWER.to_vec());
-    let made =
-        world.commit(|context, random| wrap(context, "secret/data/a", seconds(60), answer, random));
-    made.unwrap()
+fn wrap_sample(cluster: &mut TestCluster) -> WrappingToken {
+    let response = Secret::new(RESPONSE_JSON.to_vec());
+    let created = cluster
+        .commit(|context, random| wrap(context, "secret/data/a", seconds(60), response, random));
+    created.unwrap()
 }
 
-fn opened(world: &mut TestCluster, id: &TokenId) -> Result<Vec<u8>, &'static str> {
-    let opened = world.commit(|context, random| unwrap(context, id, random));
-    let opened = opened.map_err(|refusal| refusal.reason)?;
-    Ok(opened.expose().clone())
+fn unwrap_bytes(cluster: &mut TestCluster, id: &TokenId) -> Result<Vec<u8>, &'static str> {
+    let result = cluster.commit(|context, random| unwrap(context, id, random));
+    let result = result.map_err(|error| error.reason)?;
+    Ok(result.expose().clone())
 }
 
-const NOTHING: Result<Vec<u8>, &str> = Err("INVALID_WRAPPING_TOKEN");
+const INVALID_TOKEN: Result<Vec<u8>, &str> = Err("INVALID_WRAPPING_TOKEN");
 
 #[test]
-fn an_answer_is_opened_once_and_leaves_nothing() {
-    let (mut world, root) = TestCluster::with_root(1);
-    let made = wrapped(&mut world);
+fn response_is_unwrapped_once_and_cleaned_up() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let created = wrap_sample(&mut cluster);
     for _ in 0..2 {
-        let shown = world.read(|context| lookup(context, &made.token)).unwrap();
-        assert_eq!(shown, made.info);
+        let looked_up = cluster
+            .read(|context| lookup(context, &created.token))
+            .unwrap();
+        assert_eq!(looked_up, created.info);
     }
-    assert_eq!(opened(&mut world, &root), NOTHING);
-    assert_eq!(opened(&mut world, &made.token).unwrap(), ANSWER);
-    assert_eq!(opened(&mut world, &made.token), NOTHING);
-    assert!(!world.alive(&made.token));
+    assert_eq!(unwrap_bytes(&mut cluster, &root), INVALID_TOKEN);
+    assert_eq!(
+        unwrap_bytes(&mut cluster, &created.token).unwrap(),
+        RESPONSE_JSON
+    );
+    assert_eq!(unwrap_bytes(&mut cluster, &created.token), INVALID_TOKEN);
+    assert!(!cluster.is_valid(&created.token));
     // The cubbyhole row is queued for cleanup.
-    let hash = world.barrier.token_hash(&made.token);
-    let left = world.read(|context| {
-        let leftover = CleanupTask::Cubbyhole(hash);
-        context.view.mod_revision::<CleanupQueue>(&leftover)
+    let hash = cluster.barrier.token_hash(&created.token);
+    let queued = cluster.read(|context| {
+        let task = CleanupTask::Cubbyhole(hash);
+        context.view.mod_revision::<CleanupQueue>(&task)
     });
-    assert!(left.unwrap().is_some());
+    assert!(queued.unwrap().is_some());
 }
 
 #[test]
-fn nobody_opens_what_has_ended() {
-    let (mut world, _) = TestCluster::with_root(2);
-    let made = wrapped(&mut world);
-    world.now = world.now.saturating_add(seconds(60));
-    assert_eq!(opened(&mut world, &made.token), NOTHING);
-    let shown = world.read(|context| lookup(context, &made.token));
-    assert!(shown.is_err());
+fn expired_wrapping_token_is_rejected() {
+    let (mut cluster, _) = TestCluster::with_root(2);
+    let created = wrap_sample(&mut cluster);
+    cluster.now = cluster.now.saturating_add(seconds(60));
+    assert_eq!(unwrap_bytes(&mut cluster, &created.token), INVALID_TOKEN);
+    let looked_up = cluster.read(|context| lookup(context, &created.token));
+    assert!(looked_up.is_err());
 }
 
 #[test]
-fn a_new_token_takes_an_answer_over_as_it_was() {
-    let (mut world, _) = TestCluster::with_root(3);
-    let old = wrapped(&mut world);
-    world.now = world.now.saturating_add(seconds(30));
-    let new = world.commit(|context, random| rewrap(context, &old.token, random));
+fn rewrap_preserves_the_response_and_its_ttl() {
+    let (mut cluster, _) = TestCluster::with_root(3);
+    let old = wrap_sample(&mut cluster);
+    cluster.now = cluster.now.saturating_add(seconds(30));
+    let new = cluster.commit(|context, random| rewrap(context, &old.token, random));
     let new = new.unwrap();
-    let wanted = WrappingInfo {
-        creation_time: world.now,
+    let expected = WrappingInfo {
+        creation_time: cluster.now,
         ..old.info
     };
-    assert_eq!(new.info, wanted);
-    assert_eq!(opened(&mut world, &old.token), NOTHING);
-    assert_eq!(opened(&mut world, &new.token).unwrap(), ANSWER);
+    assert_eq!(new.info, expected);
+    assert_eq!(unwrap_bytes(&mut cluster, &old.token), INVALID_TOKEN);
+    assert_eq!(
+        unwrap_bytes(&mut cluster, &new.token).unwrap(),
+        RESPONSE_JSON
+    );
 }
 
 /// The intended recipient can therefore detect that the token was intercepted.
 #[test]
-fn any_other_use_is_refused_and_spends_it() {
-    let (mut world, _) = TestCluster::with_root(4);
-    let made = wrapped(&mut world);
-    let refused = world.commit(|context, random| {
-        let caller = identify(context, &made.token)?;
+fn any_other_use_is_denied_and_spends_the_token() {
+    let (mut cluster, _) = TestCluster::with_root(4);
+    let created = wrap_sample(&mut cluster);
+    let committed = cluster.commit(|context, random| {
+        let caller = identify(context, &created.token)?;
         let spent = spend_use(context, &caller, random)?;
-        let tried = authorize(context, &spent.response, Lookup(Target::Caller));
+        let tried = authorize(context, &spent.response, Lookup(TokenTarget::Caller));
         assert_eq!(tried.err().unwrap().reason(), "PERMISSION_DENIED");
         Ok::<_, token::TokenError>(spent)
     });
-    assert!(refused.is_ok());
-    assert_eq!(opened(&mut world, &made.token), NOTHING);
+    assert!(committed.is_ok());
+    assert_eq!(unwrap_bytes(&mut cluster, &created.token), INVALID_TOKEN);
 }
 
 #[test]
-fn its_policy_is_for_no_other_token_and_cant_be_changed() {
-    let (mut world, root) = TestCluster::with_root(5);
+fn wrapping_policy_cannot_be_assigned_or_changed() {
+    let (mut cluster, root) = TestCluster::with_root(5);
     let request = CreateRequest {
         policies: PolicySet::response_wrapping(),
         ..CreateRequest::default()
     };
-    let made = world.create(&root, request);
-    assert_eq!(made.err().unwrap().reason(), "INVALID_ARGUMENT");
+    let created = cluster.create(&root, request);
+    assert_eq!(created.err().unwrap().reason(), "INVALID_ARGUMENT");
     let name = PolicyName::response_wrapping;
-    let written = world.commit(|context, random| {
+    let written = cluster.commit(|context, random| {
         let caller = identify(context, &root)?;
         let text = r#"path "a" { capabilities = ["read"] }"#.to_owned();
         write(
@@ -114,7 +122,7 @@ fn its_policy_is_for_no_other_token_and_cant_be_changed() {
         )
     });
     assert_eq!(written.err().unwrap().reason(), "POLICY_BUILT_IN");
-    let deleted = world.commit(|context, _| {
+    let deleted = cluster.commit(|context, _| {
         let caller = identify(context, &root)?;
         delete(&authorize(context, &caller, DeletePolicy(name()))?)
     });
@@ -122,28 +130,28 @@ fn its_policy_is_for_no_other_token_and_cant_be_changed() {
 }
 
 #[test]
-fn a_policy_gives_an_answer_wrapped_within_its_bounds_alone() {
-    let (mut world, root) = TestCluster::with_root(6);
+fn policy_enforces_wrapping_ttl_limits() {
+    let (mut cluster, root) = TestCluster::with_root(6);
     let rule = r#"path "auth/token/create" {
         capabilities = ["update"]
         min_wrapping_ttl = "1m"
         max_wrapping_ttl = "2m"
     }"#;
-    world.write_policy("bounded", rule);
+    cluster.write_policy("bounded", rule);
     let request = CreateRequest {
         policies: PolicySet::parse(["bounded"]).unwrap(),
         no_default_policy: true,
         ttl: TtlRequest::from(seconds(3600)),
         ..CreateRequest::default()
     };
-    let token = world.create(&root, request).unwrap().id;
-    for (ttl, is_given) in [
+    let token = cluster.create(&root, request).unwrap().id;
+    for (ttl, is_allowed) in [
         (None, false),
         (Some(59), false),
         (Some(60), true),
         (Some(121), false),
     ] {
-        let judged = world.read(|context| {
+        let result = cluster.read(|context| {
             let context = Context {
                 wrap_ttl: ttl.map(seconds),
                 ..context
@@ -151,14 +159,14 @@ fn a_policy_gives_an_answer_wrapped_within_its_bounds_alone() {
             let caller = identify(context, &token)?;
             authorize(context, &caller, Create(CreatePath::Child)).map(drop)
         });
-        assert_eq!(judged.is_ok(), is_given, "{ttl:?}");
+        assert_eq!(result.is_ok(), is_allowed, "{ttl:?}");
     }
 }
 
 #[test]
-fn an_answer_is_bounded() {
-    let (mut world, _) = TestCluster::with_root(7);
+fn oversized_response_is_rejected() {
+    let (mut cluster, _) = TestCluster::with_root(7);
     let large = Secret::new(vec![b' '; CUBBYHOLE_BYTES_MAX]);
-    let made = world.commit(|context, random| wrap(context, "a", seconds(1), large, random));
-    assert_eq!(made.err().unwrap().reason, "TOO_LARGE");
+    let created = cluster.commit(|context, random| wrap(context, "a", seconds(1), large, random));
+    assert_eq!(created.err().unwrap().reason, "TOO_LARGE");
 }

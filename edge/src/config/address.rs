@@ -70,14 +70,14 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
     let path =
         path.ok_or_else(|| section.error("address", "is required; set it to the socket's path"))?;
     // Setting a group implies that the group should have access.
-    let usual = if group.is_some() {
+    let default_mode = if group.is_some() {
         GROUP_MODE
     } else {
         OWNER_MODE
     };
     Ok(UnixAddress {
         path: path.value,
-        mode: mode.unwrap_or(usual),
+        mode: mode.unwrap_or(default_mode),
         user: user.map(|set| set.value),
         group: group.map(|set| set.value),
     })
@@ -85,26 +85,26 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
 
 /// Parses a user name or numeric ID.
 pub fn as_user(value: &Value) -> Result<u32, String> {
-    id_of(value, "/etc/passwd")
+    resolve_id(value, "/etc/passwd")
 }
 
 /// Parses a group name or numeric ID.
 pub fn as_group(value: &Value) -> Result<u32, String> {
-    id_of(value, "/etc/group")
+    resolve_id(value, "/etc/group")
 }
 
 /// Parses a numeric ID, or looks up a name in a passwd-style `file`.
-fn id_of(value: &Value, file: &str) -> Result<u32, String> {
+fn resolve_id(value: &Value, file: &str) -> Result<u32, String> {
     let name = as_string(value)?;
     if let Ok(id) = name.parse() {
         return Ok(id);
     }
-    let known =
+    let contents =
         std::fs::read_to_string(file).map_err(|error| format!("failed to read {file}: {error}"))?;
-    let id = known.lines().find_map(|line| {
+    let id = contents.lines().find_map(|line| {
         let mut fields = line.split(':');
-        let is_it = fields.next() == Some(name.as_str());
-        is_it.then(|| fields.nth(1)?.parse().ok()).flatten()
+        let is_match = fields.next() == Some(name.as_str());
+        is_match.then(|| fields.nth(1)?.parse().ok()).flatten()
     });
     id.ok_or_else(|| format!("{name:?} was not found in {file}; use its numeric ID"))
 }

@@ -15,11 +15,11 @@ pub struct Environment {
 
 impl Environment {
     /// Captures the current process's environment and the host name.
-    pub fn of_process() -> Self {
-        let ours = |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    pub fn from_process() -> Self {
+        let has_prefix = |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-            .filter(|(name, _)| ours(name) && !name.ends_with("_TOKEN"))
+            .filter(|(name, _)| has_prefix(name) && !name.ends_with("_TOKEN"))
             .collect();
         // This works only on Linux. Elsewhere, `node_id` must be configured.
         let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
@@ -30,7 +30,10 @@ impl Environment {
     }
 
     /// Creates an environment from explicit values.
-    pub fn of<const N: usize>(variables: [(&str, &str); N], host_name: Option<&str>) -> Self {
+    pub fn from_pairs<const N: usize>(
+        variables: [(&str, &str); N],
+        host_name: Option<&str>,
+    ) -> Self {
         let variables = variables
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))

@@ -17,7 +17,7 @@ use super::values::{Value, as_string};
 const REACHABLE: &str =
     r#"include "flags" "forwardable" | include "flags" "up" | sort "default,type,size""#;
 
-const KNOWN: &str =
+const USAGE_HINT: &str =
     "use an IP address, {{ GetPrivateIP }}, {{ GetPublicIP }} or {{ GetInterfaceIP \"eth0\" }}";
 
 /// One address of a local network interface.
@@ -25,7 +25,7 @@ const KNOWN: &str =
 struct Interface {
     name: String,
     /// The address and its prefix length.
-    at: IpNet,
+    net: IpNet,
     /// Whether the default route uses this interface.
     default: bool,
     /// The kernel's `IFF_*` flags.
@@ -34,7 +34,7 @@ struct Interface {
 
 /// Reads an address string and expands its templates.
 pub fn as_address(value: &Value) -> Result<String, String> {
-    fill(&as_string(value)?)
+    expand_address_templates(&as_string(value)?)
 }
 
 /// Parses a listen address. A host name must refer to this machine, and is resolved once.
@@ -43,10 +43,10 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
         Ok(address) => return Ok(address),
         Err(problem) => problem,
     };
-    let Ok(named) = HostPort::parse(text, None) else {
+    let Ok(host_port) = HostPort::parse(text, None) else {
         return Err(problem);
     };
-    let found = (named.host(), named.port()).to_socket_addrs();
+    let found = (host_port.host(), host_port.port()).to_socket_addrs();
     let mut found: Vec<SocketAddr> = found.map(Iterator::collect).unwrap_or_default();
     found.sort_by_key(SocketAddr::is_ipv6);
     let first = found.first().copied();
@@ -57,15 +57,15 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
 ///
 /// # Errors
 /// A template is unsupported, or does not select exactly one address.
-pub fn fill(text: &str) -> Result<String, String> {
+pub fn expand_address_templates(text: &str) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
     }
-    fill_from(text, &of_this_machine()?)
+    expand_with(text, &local_interfaces()?)
 }
 
 /// Returns the local addresses, ordered by interface index.
-fn of_this_machine() -> Result<Vec<Interface>, String> {
+fn local_interfaces() -> Result<Vec<Interface>, String> {
     let mut all = if_addrs::get_if_addrs()
         .map_err(|error| format!("failed to list network interfaces: {error}"))?;
     all.sort_by_key(|one| one.index);
@@ -80,22 +80,22 @@ fn of_this_machine() -> Result<Vec<Interface>, String> {
         let flags = std::fs::read_to_string(format!("/sys/class/net/{name}/flags")).ok()?;
         u32::from_str_radix(flags.trim().strip_prefix("0x")?, 16).ok()
     };
-    let known = all.into_iter().map(|one| {
+    let interfaces = all.into_iter().map(|one| {
         let bits = match &one.addr {
             if_addrs::IfAddr::V4(v4) => v4.prefixlen,
             if_addrs::IfAddr::V6(v6) => v6.prefixlen,
         };
         Interface {
-            at: IpNet::new(one.ip(), bits).unwrap_or_else(|_| one.ip().into()),
+            net: IpNet::new(one.ip(), bits).unwrap_or_else(|_| one.ip().into()),
             default: default == Some(one.name.as_str()),
             flags: flags_of(&one.name).unwrap_or(UP),
             name: one.name,
         }
     });
-    Ok(known.collect())
+    Ok(interfaces.collect())
 }
 
-fn fill_from(text: &str, interfaces: &[Interface]) -> Result<String, String> {
+fn expand_with(text: &str, interfaces: &[Interface]) -> Result<String, String> {
     let mut parts = text.split("{{");
     let mut filled = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -114,15 +114,15 @@ fn fill_from(text: &str, interfaces: &[Interface]) -> Result<String, String> {
 
 /// Evaluates a template: a function followed by `|`-separated steps.
 fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
-    let mut steps = words(template)?;
+    let mut steps = split_steps(template)?;
     let function = steps.remove(0);
-    let meaning = meaning(&function).ok_or_else(|| unknown(&function))?;
-    let of_default = function == ["GetDefaultInterfaces"];
+    let pipeline = expand_function(&function).ok_or_else(|| unknown(&function))?;
+    let default_only = function == ["GetDefaultInterfaces"];
     let mut found = all.to_vec();
-    found.retain(|one| one.default || !of_default);
+    found.retain(|one| one.default || !default_only);
     // The value is a list of interfaces until an `attr` or `join` step extracts the address.
     let mut is_address = false;
-    for step in words(&meaning)?.iter().chain(&steps) {
+    for step in split_steps(&pipeline)?.iter().chain(&steps) {
         match step.as_slice() {
             step if is_address => {
                 return Err(format!(
@@ -141,11 +141,11 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     match found.as_slice() {
         [] => Err("no local address matches".into()),
         _ if !is_address => Err("the result is a list; append | attr \"address\"".into()),
-        [one] => Ok(one.at.addr()),
+        [one] => Ok(one.net.addr()),
         several => {
             let several: Vec<_> = several
                 .iter()
-                .map(|one| one.at.addr().to_string())
+                .map(|one| one.net.addr().to_string())
                 .collect();
             let several = several.join(", ");
             Err(format!(
@@ -156,11 +156,11 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
 }
 
 fn unknown(step: &[&str]) -> String {
-    format!("{:?} is not supported; {KNOWN}", step.join(" "))
+    format!("{:?} is not supported; {USAGE_HINT}", step.join(" "))
 }
 
 /// Splits a template into steps, and each step into words. A quoted string is one word.
-fn words(template: &str) -> Result<Vec<Vec<&str>>, String> {
+fn split_steps(template: &str) -> Result<Vec<Vec<&str>>, String> {
     let (mut steps, mut step) = (Vec::new(), Vec::new());
     let mut rest = template.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -187,7 +187,7 @@ fn words(template: &str) -> Result<Vec<Vec<&str>>, String> {
 }
 
 /// Returns the pipeline that a built-in function expands to.
-fn meaning(function: &[&str]) -> Option<String> {
+fn expand_function(function: &[&str]) -> Option<String> {
     Some(match function {
         ["GetAllInterfaces" | "GetDefaultInterfaces"] => r#"include "type" "ip""#.to_owned(),
         ["GetPrivateInterfaces"] => format!(r#"{REACHABLE} | include "rfc" "6890""#),
@@ -204,29 +204,29 @@ fn meaning(function: &[&str]) -> Option<String> {
 
 /// Applies one pipeline step to a list of interfaces.
 fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, String> {
-    let misfit = |count: &str| {
+    let invalid_count = |count: &str| {
         format!(
             "{:?}: {count} is not a number in the valid range",
             step.join(" ")
         )
     };
     match step {
-        ["include", what, values] => {
+        ["include", selector, values] => {
             // Networks may be `|`-separated. Matches of the first one come first.
-            let parts = match *what {
+            let parts = match *selector {
                 "network" | "rfc" | "rfcs" | "RFC" => usize::MAX,
                 _ => 1,
             };
             let mut found = Vec::new();
             for value in values.splitn(parts, '|') {
-                let wanted = filter(what, value)?;
-                found.extend(list.iter().filter(|one| wanted(one)).cloned());
+                let included = filter(selector, value)?;
+                found.extend(list.iter().filter(|one| included(one)).cloned());
             }
             list = found;
         }
-        ["exclude", what, value] => {
-            let unwanted = filter(what, value)?;
-            list.retain(|one| !unwanted(one));
+        ["exclude", selector, value] => {
+            let excluded = filter(selector, value)?;
+            list.retain(|one| !excluded(one));
         }
         // Apply stable sorts in reverse order, so that the first key has priority.
         ["sort", keys] => {
@@ -234,17 +234,17 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
                 sort(&mut list, key.trim())?;
             }
         }
-        ["unique", "address"] => list.dedup_by_key(|one| one.at),
+        ["unique", "address"] => list.dedup_by_key(|one| one.net),
         ["unique", "name"] => list.dedup_by(|one, other| one.name == other.name),
-        ["limit", count] => list.truncate(count.parse().map_err(|_| misfit(count))?),
+        ["limit", count] => list.truncate(count.parse().map_err(|_| invalid_count(count))?),
         ["offset", count] => {
-            let offset: isize = count.parse().map_err(|_| misfit(count))?;
+            let offset: isize = count.parse().map_err(|_| invalid_count(count))?;
             // A negative offset counts from the end.
             let from = match offset {
                 0.. => Some(offset.unsigned_abs()).filter(|from| *from <= list.len()),
                 _ => list.len().checked_sub(offset.unsigned_abs()),
             };
-            list.drain(..from.ok_or_else(|| misfit(count))?);
+            list.drain(..from.ok_or_else(|| invalid_count(count))?);
         }
         _ => return Err(unknown(step)),
     }
@@ -253,27 +253,27 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
 
 /// Sorts by one key. A `-` prefix reverses the order.
 fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
-    let (name, is_turned) = match key.strip_prefix('-') {
+    let (name, is_reversed) = match key.strip_prefix('-') {
         Some(name) => (name, true),
         None => (key.strip_prefix('+').unwrap_or(key), false),
     };
-    let is_v6 = |one: &Interface| one.at.addr().is_ipv6();
+    let is_v6 = |one: &Interface| one.net.addr().is_ipv6();
     let compare: fn(&Interface, &Interface) -> Ordering = match name {
-        "address" => |a, b| a.at.addr().cmp(&b.at.addr()),
+        "address" => |a, b| a.net.addr().cmp(&b.net.addr()),
         "default" => |a, b| b.default.cmp(&a.default),
         "name" => |a, b| a.name.cmp(&b.name),
         // Interfaces have no port.
         "port" => |_, _| Ordering::Equal,
         "private" => |a, b| is_private(b).cmp(&is_private(a)),
         // The largest network first.
-        "size" => |a, b| a.at.prefix_len().cmp(&b.at.prefix_len()),
-        "type" => |a, b| a.at.addr().is_ipv6().cmp(&b.at.addr().is_ipv6()),
+        "size" => |a, b| a.net.prefix_len().cmp(&b.net.prefix_len()),
+        "type" => |a, b| a.net.addr().is_ipv6().cmp(&b.net.addr().is_ipv6()),
         _ => return Err(format!("sort {key:?} is not supported")),
     };
     // These keys are not comparable across address families, so IPv4 always comes first.
     let is_by_family = matches!(name, "address" | "size");
     list.sort_by(|a, b| {
-        let order = if is_turned {
+        let order = if is_reversed {
             compare(b, a)
         } else {
             compare(a, b)
@@ -290,17 +290,17 @@ fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn interface(name: &str, at: &str, default: bool) -> Interface {
+    fn interface(name: &str, net: &str, default: bool) -> Interface {
         Interface {
             name: name.into(),
-            at: at.parse().unwrap(),
+            net: net.parse().unwrap(),
             default,
             flags: if name == "down" { 0 } else { UP },
         }
     }
 
     /// Returns test interfaces, ordered by index.
-    fn machine() -> Vec<Interface> {
+    fn test_interfaces() -> Vec<Interface> {
         [
             ("lo", "127.0.0.1/8"),
             ("lo", "::1/128"),
@@ -313,7 +313,7 @@ mod tests {
             ("six", "fd00::6/48"),
             ("down", "192.168.0.1/16"),
         ]
-        .map(|(name, at)| interface(name, at, name == "eth0"))
+        .map(|(name, net)| interface(name, net, name == "eth0"))
         .into()
     }
 
@@ -326,19 +326,19 @@ mod tests {
             ("{{ GetInterfaceIP `six` }}:1", "[fd00::6]:1"),
             ("10.0.0.1:1", "10.0.0.1:1"),
         ] {
-            let filled = fill_from(text, &machine());
+            let filled = expand_with(text, &test_interfaces());
             assert_eq!(filled.as_deref(), Ok(expected), "{text}");
         }
         // Uses the real loopback interface.
         assert_eq!(
-            fill("{{ GetInterfaceIP \"lo\" }}").as_deref(),
+            expand_address_templates("{{ GetInterfaceIP \"lo\" }}").as_deref(),
             Ok("127.0.0.1")
         );
     }
 
     /// Checks each step through the first address of its result.
     #[test]
-    fn every_step_of_a_list_counts() {
+    fn each_pipeline_step_is_applied() {
         for (steps, expected) in [
             ("GetAllInterfaces", "127.0.0.1"),
             (r#"GetDefaultInterfaces | include "type" "IPv6""#, "fd00::5"),
@@ -382,15 +382,18 @@ mod tests {
             ("GetAllInterfaces | limit 4 | offset -1", "10.0.0.9"),
         ] {
             let text = format!("{{{{ {steps} | attr \"address\" }}}}");
-            let filled = fill_from(&text, &machine());
+            let filled = expand_with(&text, &test_interfaces());
             assert_eq!(filled.as_deref(), Ok(expected), "{text}");
         }
         let joined = r#"{{ GetPublicInterfaces | join "address" " " }}"#;
-        assert_eq!(fill_from(joined, &machine()).as_deref(), Ok("20.0.0.7"));
+        assert_eq!(
+            expand_with(joined, &test_interfaces()).as_deref(),
+            Ok("20.0.0.7")
+        );
     }
 
     #[test]
-    fn what_is_not_understood_is_an_error() {
+    fn unsupported_templates_are_rejected() {
         for (template, expected) in [
             ("GetInterfaceIP \"eth9\"", "no local address matches"),
             ("env \"HOME\"", "is not supported; use an IP address"),
@@ -447,10 +450,10 @@ mod tests {
             ),
         ] {
             let text = format!("{{{{ {template} }}}}");
-            let error = fill_from(&text, &machine()).unwrap_err();
+            let error = expand_with(&text, &test_interfaces()).unwrap_err();
             assert!(error.contains(expected), "{text}: {error}");
         }
-        let open = fill_from("{{ GetPrivateIP", &machine()).unwrap_err();
+        let open = expand_with("{{ GetPrivateIP", &test_interfaces()).unwrap_err();
         assert!(open.contains("without }}"), "{open}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::address::{self, ListenAddress};
-use super::ciphers::{is_offered, offered_suites};
+use super::ciphers::{is_supported, supported_suites};
 use super::error::ConfigError;
 use super::interfaces::{as_address, listen_address};
 use super::section::Section;
@@ -43,8 +43,10 @@ impl ListenerDraft {
         section: &mut Section,
         may_be_plain: fn(SocketAddr) -> bool,
     ) -> Result<Self, ConfigError> {
-        let usual = SocketAddr::from(([127, 0, 0, 1], defaults::API_PORT));
-        let address = section.parse("address", at)?.map_or(usual, |set| set.value);
+        let default_address = SocketAddr::from(([127, 0, 0, 1], defaults::API_PORT));
+        let address = section
+            .parse("address", as_listen_address)?
+            .map_or(default_address, |set| set.value);
         let tls = read_tls(section, may_be_plain(address))?;
         let proxies = proxies::read(section)?;
         Self::read(section, ListenAddress::Tcp(address), tls, proxies)
@@ -77,7 +79,7 @@ impl ListenerDraft {
         tls: ListenerTls,
         proxies: ProxyTrust,
     ) -> Result<Self, ConfigError> {
-        let health_address = section.parse("health_address", at)?;
+        let health_address = section.parse("health_address", as_listen_address)?;
         let (limits, request_duration_is_set) = read_limits(section)?;
         let listener = ListenerConfig {
             address,
@@ -102,7 +104,7 @@ impl ListenerDraft {
     }
 }
 
-fn at(value: &Value) -> Result<SocketAddr, String> {
+fn as_listen_address(value: &Value) -> Result<SocketAddr, String> {
     listen_address(&as_address(value)?)
 }
 
@@ -113,7 +115,7 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     let key = section.parse("tls_key_file", path)?;
     let client_ca = section.parse("tls_client_ca_file", path)?;
     let require = section.flag("tls_require_and_verify_client_cert")?;
-    let not_asked = section.flag("tls_disable_client_certs")?;
+    let client_certs_disabled = section.flag("tls_disable_client_certs")?;
     let min_version = section.parse("tls_min_version", tls_version)?;
     let max_version = section.parse("tls_max_version", tls_version)?;
     let cipher_suites = read_cipher_suites(section)?;
@@ -128,16 +130,18 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     if may_be_plain && cert.is_none() && key.is_none() && client_ca.is_none() {
         return Ok(ListenerTls::Disabled);
     }
-    let needed = "is required; to run without TLS, set tls_disable = true";
-    let cert = cert.ok_or_else(|| section.error("tls_cert_file", needed))?;
-    let key = key.ok_or_else(|| section.error("tls_key_file", needed))?;
-    if require && (not_asked || client_ca.is_none()) {
+    let required = "is required; to run without TLS, set tls_disable = true";
+    let cert = cert.ok_or_else(|| section.error("tls_cert_file", required))?;
+    let key = key.ok_or_else(|| section.error("tls_key_file", required))?;
+    if require && (client_certs_disabled || client_ca.is_none()) {
         let problem =
             "requires tls_client_ca_file, and cannot be combined with tls_disable_client_certs";
         return Err(section.error("tls_require_and_verify_client_cert", problem));
     }
     let mut files = TlsFiles::new(cert.value, key.value);
-    files.client_ca_file = client_ca.map(|set| set.value).filter(|_| !not_asked);
+    files.client_ca_file = client_ca
+        .map(|set| set.value)
+        .filter(|_| !client_certs_disabled);
     files.require_client_cert = require;
     files.cipher_suites = cipher_suites;
     if let Some(set) = min_version {
@@ -173,22 +177,22 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
     };
     let names = set.value.split(',').map(str::trim);
     let names = names.filter(|name| !name.is_empty());
-    let (offered, others): (Vec<_>, Vec<_>) = names.partition(|name| is_offered(name));
-    if offered.is_empty() {
+    let (supported, unsupported): (Vec<_>, Vec<_>) = names.partition(|name| is_supported(name));
+    if supported.is_empty() {
         let problem = format!(
             "none of these cipher suites is supported; choose from {}",
-            offered_suites().join(", ")
+            supported_suites().join(", ")
         );
         return Err(section.error_at(set.origin, key, problem));
     }
-    if !others.is_empty() {
+    if !unsupported.is_empty() {
         let text = format!(
             "ignoring unknown or weak cipher suites: {}",
-            others.join(", ")
+            unsupported.join(", ")
         );
         section.warn(&set.origin, key, &text);
     }
-    Ok(Some(offered.into_iter().map(str::to_owned).collect()))
+    Ok(Some(supported.into_iter().map(str::to_owned).collect()))
 }
 
 fn read_limits(section: &mut Section) -> Result<(EdgeLimits, bool), ConfigError> {

@@ -23,13 +23,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use address::{ListenAddress, UnixAddress, as_group, as_user};
-pub(crate) use ciphers::is_named;
+pub(crate) use ciphers::suite_has_name;
 pub use env::Environment;
 pub use error::{ConfigError, Origin};
-pub use interfaces::{as_address, fill, listen_address};
+pub use interfaces::{as_address, expand_address_templates, listen_address};
 pub use listener::ListenerDraft;
 pub use mode::{MODE_BITS, PERMISSION_BITS};
-pub use section::{Section, Set};
+pub use section::{Configured, Section};
 pub use units::{ApiUrl, HostPort, NodeName, parse_duration};
 pub use values::{Value, as_bool, as_duration, as_string};
 

@@ -49,7 +49,7 @@ fn parse(value: &Value, max: u32) -> Result<Mode, String> {
     let octal = u32::from_str_radix(&text, 8).ok();
     let bits = match (&value.kind, number(&text)) {
         (NodeKind::Text(_), _) => octal,
-        (_, Some(Scalar::Whole(whole))) => u32::try_from(whole).ok(),
+        (_, Some(Scalar::Integer(whole))) => u32::try_from(whole).ok(),
         _ => None,
     };
     let bits = bits.ok_or_else(invalid)?;

@@ -28,7 +28,7 @@ fn forwarded_for(section: &mut Section) -> Result<Option<ForwardedFor>, ConfigEr
     let Some(authorized) = authorized else {
         return Ok(None);
     };
-    let is_set = |set: Option<super::section::Set<bool>>| set.is_some_and(|set| set.value);
+    let is_set = |set: Option<super::section::Configured<bool>>| set.is_some_and(|set| set.value);
     Ok(Some(ForwardedFor {
         authorized: authorized.value,
         hop_skips: skips.map_or(0, |skips| usize::try_from(skips).unwrap_or(usize::MAX)),
@@ -42,8 +42,8 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
     let Some(behavior) = section.parse(BEHAVIOR, as_string)? else {
         return Ok(ProxyProtocol::Off);
     };
-    let named = |make: fn(Cidrs) -> ProxyProtocol| match addresses {
-        Some(set) => Ok(make(set.value)),
+    let with_addresses = |variant: fn(Cidrs) -> ProxyProtocol| match addresses {
+        Some(set) => Ok(variant(set.value)),
         None => {
             let problem = format!("requires {PROTOCOL_ADDRESSES} to list the trusted proxies");
             Err(section.error_at(behavior.origin.clone(), BEHAVIOR, problem))
@@ -51,8 +51,8 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
     };
     match behavior.value.as_str() {
         "use_always" => Ok(ProxyProtocol::UseAlways),
-        "allow_authorized" => named(ProxyProtocol::AllowAuthorized),
-        "deny_unauthorized" => named(ProxyProtocol::DenyUnauthorized),
+        "allow_authorized" => with_addresses(ProxyProtocol::AllowAuthorized),
+        "deny_unauthorized" => with_addresses(ProxyProtocol::DenyUnauthorized),
         other => {
             let problem =
                 format!("{other:?} is not one of use_always, allow_authorized, deny_unauthorized");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn proxies_are_believed_as_vault_believe_them() {
+    fn proxy_settings_match_vault() {
         assert_eq!(proxies("").unwrap(), ProxyTrust::default());
         let rule = |text: &str| proxies(text).unwrap().forwarded_for.unwrap();
         let plain = rule("x_forwarded_for_authorized_addrs = \"10.0.0.1, 10.1.0.0/16\"");
@@ -128,7 +128,7 @@ mod tests {
             let text = format!("proxy_protocol_behavior = \"{behavior}\"\n{addresses}");
             assert_eq!(protocol(&text).unwrap(), read);
         }
-        for (bad, says) in [
+        for (bad, expected) in [
             (
                 "proxy_protocol_behavior = \"allow_authorized\"",
                 "requires proxy_protocol_authorized_addrs",
@@ -145,7 +145,7 @@ mod tests {
             ("x_forwarded_for_hop_skips = -1", "not between"),
         ] {
             let error = protocol(bad).unwrap_err();
-            assert!(error.contains(says), "{bad}: {error}");
+            assert!(error.contains(expected), "{bad}: {error}");
         }
     }
 }

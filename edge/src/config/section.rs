@@ -9,20 +9,20 @@ use std::time::Duration;
 use tenure_core::hcl::{Block, Document, Element, Item, Node, NodeKind, Position, Word};
 
 use super::error::{ConfigError, Origin};
-use super::keys::{self, Foreign, Table, Takes};
+use super::keys::{self, KeyTable, UnsupportedKey, ValueType};
 use super::values::{Value, as_bool, as_duration, as_integer, as_number, as_string};
 
 /// The placeholder table of a stanza before [`Section::with`] is called.
-const UNKNOWN: Table = Table {
+const EMPTY_TABLE: KeyTable = KeyTable {
     stanza: "",
     about: "",
     keys: &[],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// A configured value and where it was set.
 #[derive(Clone, Debug)]
-pub struct Set<T> {
+pub struct Configured<T> {
     /// The value.
     pub value: T,
     /// Where the value was set.
@@ -37,9 +37,9 @@ pub struct Section {
     name: String,
     items: Vec<Item>,
     /// The keys that the stanza may contain.
-    table: &'static Table,
+    table: &'static KeyTable,
     /// The keys that have been read so far.
-    asked: Vec<&'static str>,
+    read_keys: Vec<&'static str>,
     /// Warnings collected while reading.
     warnings: Vec<String>,
     /// Block labels after the type that have not been consumed.
@@ -48,38 +48,38 @@ pub struct Section {
 
 impl Section {
     /// Creates the top-level section of a file, with the keys that it may contain.
-    pub fn top(file: Arc<Path>, document: Document, table: &'static Table) -> Self {
+    pub fn top(file: Arc<Path>, document: Document, table: &'static KeyTable) -> Self {
         Self {
             file,
             at: None,
             name: String::new(),
             items: document.items,
             table,
-            asked: Vec::new(),
+            read_keys: Vec::new(),
             warnings: Vec::new(),
             labels: Vec::new(),
         }
     }
 
     /// Sets the keys that the stanza may contain. Call it before reading any.
-    pub fn with(mut self, table: &'static Table) -> Self {
+    pub fn with(mut self, table: &'static KeyTable) -> Self {
         self.table = table;
         self
     }
 
     /// Records that a key was read. It must be in the table, because the docs are generated from
     /// it.
-    fn ask(&mut self, name: &str) {
+    fn mark_read(&mut self, name: &str) {
         let key = self.table.key(name);
         debug_assert!(
             key.is_some(),
             "{name} is missing from the key table of {:?}",
             self.table.stanza
         );
-        self.asked.extend(key.map(|key| key.name));
+        self.read_keys.extend(key.map(|key| key.name));
     }
 
-    fn at(&self, at: Option<Position>) -> Origin {
+    fn origin_at(&self, at: Option<Position>) -> Origin {
         Origin::File {
             path: self.file.clone(),
             at,
@@ -88,7 +88,7 @@ impl Section {
 
     /// Returns the position at which the stanza starts.
     pub fn origin(&self) -> Origin {
-        self.at(self.at)
+        self.origin_at(self.at)
     }
 
     fn full_key(&self, key: &str) -> String {
@@ -121,36 +121,40 @@ impl Section {
     /// Removes and returns all items with this key. As in Vault and OpenBao, keys are
     /// case-insensitive.
     fn take_all(&mut self, key: &str) -> Vec<Item> {
-        let (taken, left) = std::mem::take(&mut self.items)
+        let (taken, remaining) = std::mem::take(&mut self.items)
             .into_iter()
             .partition(|item| item.key.text.eq_ignore_ascii_case(key));
-        self.items = left;
+        self.items = remaining;
         taken
     }
 
     /// Consumes a number and checks it against the table's range.
     pub fn number(&mut self, key: &str) -> Result<Option<u64>, ConfigError> {
-        let bounds = self.table.key(key).map(|key| key.takes);
+        let bounds = self.table.key(key).map(|key| key.value_type);
         let read = |value: &Value| match bounds {
-            Some(Takes::Number(min, max)) => as_number(value, min, max),
+            Some(ValueType::Number(min, max)) => as_number(value, min, max),
             _ => Err("is not a numeric setting".to_owned()),
         };
         Ok(self.parse(key, read)?.map(|set| set.value))
     }
 
     /// Consumes a duration and checks it against the table's range.
-    pub fn duration(&mut self, key: &str) -> Result<Option<Set<Duration>>, ConfigError> {
-        let bounds = self.table.key(key).map(|key| key.takes);
+    pub fn duration(&mut self, key: &str) -> Result<Option<Configured<Duration>>, ConfigError> {
+        let bounds = self.table.key(key).map(|key| key.value_type);
         self.parse(key, |value| match bounds {
-            Some(Takes::Duration(min, max)) => as_duration(value, min, max),
+            Some(ValueType::Duration(min, max)) => as_duration(value, min, max),
             _ => Err("is not a duration setting".to_owned()),
         })
     }
 
     /// Consumes a duration with Vault's semantics: zero means the default, and no value is too
     /// large. A value above the table's maximum is clamped with a warning.
-    pub fn lenient_duration(&mut self, key: &str) -> Result<Option<Set<Duration>>, ConfigError> {
-        let Some(Takes::Duration(min, max)) = self.table.key(key).map(|key| key.takes) else {
+    pub fn lenient_duration(
+        &mut self,
+        key: &str,
+    ) -> Result<Option<Configured<Duration>>, ConfigError> {
+        let Some(ValueType::Duration(min, max)) = self.table.key(key).map(|key| key.value_type)
+        else {
             return self.duration(key);
         };
         let any = |value: &Value| as_duration(value, Duration::ZERO, Duration::MAX);
@@ -176,7 +180,8 @@ impl Section {
     /// Like [`Self::lenient_duration`], for a number. A negative value, which is unlimited in
     /// Vault, selects the maximum.
     pub fn lenient_number(&mut self, key: &str) -> Result<Option<u64>, ConfigError> {
-        let Some(Takes::Number(min, max)) = self.table.key(key).map(|key| key.takes) else {
+        let Some(ValueType::Number(min, max)) = self.table.key(key).map(|key| key.value_type)
+        else {
             return self.number(key);
         };
         let Some(set) = self.parse(key, as_integer)? else {
@@ -211,17 +216,17 @@ impl Section {
         &mut self,
         key: &str,
         read: impl FnOnce(&Value) -> Result<T, String>,
-    ) -> Result<Option<Set<T>>, ConfigError> {
-        self.ask(key);
+    ) -> Result<Option<Configured<T>>, ConfigError> {
+        self.mark_read(key);
         let mut found = self.take_all(key);
         let Some(item) = found.pop() else {
             return Ok(None);
         };
         for earlier in found {
             let text = format!("is overridden on line {}", item.key.at.line);
-            self.warn(&self.at(Some(earlier.key.at)), key, &text);
+            self.warn(&self.origin_at(Some(earlier.key.at)), key, &text);
         }
-        let origin = self.at(Some(item.key.at));
+        let origin = self.origin_at(Some(item.key.at));
         if !item.labels.is_empty() {
             return Err(self.error_at(origin, key, "is not a stanza; write key = value"));
         }
@@ -229,7 +234,7 @@ impl Section {
             return Ok(None);
         }
         match read(&item.node) {
-            Ok(value) => Ok(Some(Set { value, origin })),
+            Ok(value) => Ok(Some(Configured { value, origin })),
             Err(problem) => Err(self.error_at(origin, key, problem)),
         }
     }
@@ -271,7 +276,7 @@ impl Section {
     /// The value is not a stanza, or appears more than once.
     pub fn block(&mut self, key: &str) -> Result<Option<Section>, ConfigError> {
         let found = self.blocks(key)?;
-        self.only(key, found.into_iter())
+        self.at_most_one(key, found.into_iter())
     }
 
     fn take_stanzas(
@@ -280,29 +285,30 @@ impl Section {
         labelled: bool,
         may_be_named: bool,
     ) -> Result<Vec<(String, Section)>, ConfigError> {
-        self.ask(key);
+        self.mark_read(key);
         let mut out = Vec::new();
         let mut found = self.take_all(key);
         if labelled {
-            found = found.into_iter().flat_map(apart).collect();
+            found = found.into_iter().flat_map(split_typed_list).collect();
         }
         for mut item in found {
             if labelled {
-                name_by_type(&mut item);
+                type_to_label(&mut item);
             }
-            let bare = item.labels.is_empty();
+            let unlabelled = item.labels.is_empty();
             let empty = matches!(&item.node.kind, NodeKind::Object(items, _) if items.is_empty());
             let problem = match labelled {
                 true => format!("requires a type, such as {key} \"…\" {{ … }}"),
                 false => "must be a stanza: { … }".to_owned(),
             };
-            let origin = self.at(Some(item.key.at));
-            if labelled && bare && empty {
+            let origin = self.origin_at(Some(item.key.at));
+            if labelled && unlabelled && empty {
                 return Err(self.error_at(origin, key, problem));
             }
             // JSON expresses labels as nested objects.
-            let names = labelled || may_be_named && bare && holds_blocks_alone(&item.node);
-            match item.into_blocks(usize::from(names)) {
+            let has_label =
+                labelled || may_be_named && unlabelled && contains_only_blocks(&item.node);
+            match item.into_blocks(usize::from(has_label)) {
                 Ok(blocks) => {
                     let sections = blocks.into_iter();
                     out.extend(sections.map(|block| self.section(key, labelled, block)));
@@ -324,10 +330,10 @@ impl Section {
     /// Consumes a stanza that may appear only once.
     pub fn stanza(&mut self, key: &str) -> Result<Option<Section>, ConfigError> {
         let found = self.stanzas(key, false)?.into_iter();
-        self.only(key, found.map(|(_, section)| section))
+        self.at_most_one(key, found.map(|(_, section)| section))
     }
 
-    fn only(
+    fn at_most_one(
         &self,
         key: &str,
         mut found: impl Iterator<Item = Section>,
@@ -335,9 +341,9 @@ impl Section {
         let first = found.next();
         match found.next() {
             None => Ok(first),
-            Some(again) => {
+            Some(duplicate) => {
                 let problem = format!("only one {key} stanza is allowed");
-                Err(self.error_at(again.origin(), key, problem))
+                Err(self.error_at(duplicate.origin(), key, problem))
             }
         }
     }
@@ -356,8 +362,8 @@ impl Section {
             at: Some(block.at),
             name: self.full_key(&name),
             items: block.items,
-            table: &UNKNOWN,
-            asked: Vec::new(),
+            table: &EMPTY_TABLE,
+            read_keys: Vec::new(),
             warnings: Vec::new(),
             labels: labels.collect(),
         };
@@ -367,37 +373,41 @@ impl Section {
     /// Finishes reading the stanza. A leftover Vault key produces a warning or an error as the
     /// table specifies, and any other key is an error.
     pub fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
-        let asked = |key: &keys::Key| self.asked.contains(&key.name);
+        let was_read = |key: &keys::ConfigKey| self.read_keys.contains(&key.name);
         debug_assert!(
-            self.table.keys.iter().all(asked),
+            self.table.keys.iter().all(was_read),
             "a key of {:?} is documented but never read",
             self.table.stanza
         );
         for label in &self.labels {
-            let (origin, name) = (self.at(Some(label.at)), &self.name);
+            let (origin, name) = (self.origin_at(Some(label.at)), &self.name);
             let text = &label.text;
             warnings.push(format!(
                 "{origin}: {name}: the label {text:?} has no effect"
             ));
         }
         for item in &self.items {
-            let origin = self.at(Some(item.key.at));
+            let origin = self.origin_at(Some(item.key.at));
             let key = item.key.text.as_str();
-            let mut foreign = self.table.foreign.iter();
-            let known = foreign.find(|(name, _)| name.eq_ignore_ascii_case(key));
-            match known.map(|(_, what)| *what) {
-                Some(Foreign::Ignored(why)) => {
-                    warnings.push(format!("{origin}: {}: ignored: {why}", self.full_key(key)));
+            let mut foreign = self.table.unsupported.iter();
+            let entry = foreign.find(|(name, _)| name.eq_ignore_ascii_case(key));
+            match entry.map(|(_, handling)| *handling) {
+                Some(UnsupportedKey::Ignored(reason)) => {
+                    warnings.push(format!(
+                        "{origin}: {}: ignored: {reason}",
+                        self.full_key(key)
+                    ));
                 }
-                Some(Foreign::RefusedUnlessFalse(_)) if as_bool(&item.node) == Ok(false) => {}
-                Some(Foreign::RefusedUnless(same, _))
-                    if as_string(&item.node).is_ok_and(|text| text == same) => {}
+                Some(UnsupportedKey::RejectedUnlessFalse(_))
+                    if as_bool(&item.node) == Ok(false) => {}
+                Some(UnsupportedKey::RejectedUnless(accepted, _))
+                    if as_string(&item.node).is_ok_and(|text| text == accepted) => {}
                 Some(
-                    Foreign::Refused(why)
-                    | Foreign::RefusedUnlessFalse(why)
-                    | Foreign::RefusedUnless(_, why),
+                    UnsupportedKey::Rejected(reason)
+                    | UnsupportedKey::RejectedUnlessFalse(reason)
+                    | UnsupportedKey::RejectedUnless(_, reason),
                 ) => {
-                    return Err(self.error_at(origin, key, format!("not supported: {why}")));
+                    return Err(self.error_at(origin, key, format!("not supported: {reason}")));
                 }
                 None => return Err(self.error_at(origin, key, "unknown key")),
             }
@@ -409,22 +419,22 @@ impl Section {
 
 /// Splits a list such as `[{"type": "file", …}]` into one item per element, if every element has a
 /// `type`.
-fn apart(item: Item) -> Vec<Item> {
-    let says_type = |node: &Node| match &node.kind {
+fn split_typed_list(item: Item) -> Vec<Item> {
+    let has_type = |node: &Node| match &node.kind {
         NodeKind::Object(items, _) => items.iter().any(is_type),
         _ => false,
     };
     let NodeKind::List(elements, _) = &item.node.kind else {
         return vec![item];
     };
-    if !item.labels.is_empty() || !elements.iter().all(|element| says_type(&element.node)) {
+    if !item.labels.is_empty() || !elements.iter().all(|element| has_type(&element.node)) {
         return vec![item];
     }
     let NodeKind::List(elements, _) = item.node.kind else {
         return Vec::new();
     };
     let key = item.key;
-    let of_element = |element: Element| Item {
+    let to_item = |element: Element| Item {
         key: Word {
             text: key.text.clone(),
             raw: key.raw.clone(),
@@ -432,9 +442,9 @@ fn apart(item: Item) -> Vec<Item> {
         },
         labels: Vec::new(),
         node: element.node,
-        notes: element.notes,
+        trivia: element.trivia,
     };
-    elements.into_iter().map(of_element).collect()
+    elements.into_iter().map(to_item).collect()
 }
 
 fn is_type(item: &Item) -> bool {
@@ -442,7 +452,7 @@ fn is_type(item: &Item) -> bool {
 }
 
 /// Rewrites `listener { type = "tcp" … }` as `listener "tcp" { … }`.
-fn name_by_type(item: &mut Item) {
+fn type_to_label(item: &mut Item) {
     let NodeKind::Object(items, _) = &mut item.node.kind else {
         return;
     };
@@ -455,7 +465,7 @@ fn name_by_type(item: &mut Item) {
 }
 
 /// Returns whether `node` is a non-empty object whose values are all objects.
-fn holds_blocks_alone(node: &Node) -> bool {
+fn contains_only_blocks(node: &Node) -> bool {
     let NodeKind::Object(items, _) = &node.kind else {
         return false;
     };

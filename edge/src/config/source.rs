@@ -10,14 +10,14 @@ use crate::limits::FILE_BYTES_MAX;
 
 /// Expands `paths` to a deduplicated list of files. A file is used whatever its name. A directory
 /// contributes its `*.hcl` and `*.json` files in name order.
-pub fn files_of(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
-    let (mut files, mut known) = (Vec::new(), Vec::new());
+pub fn expand_paths(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
+    let (mut files, mut seen) = (Vec::new(), Vec::new());
     for path in paths {
         for file in files_at(path)? {
             // Skip duplicates: a listener that is defined twice would fail to bind.
-            let real = std::fs::canonicalize(&file).map_err(|e| unreadable(&file, e))?;
-            if !known.contains(&real) {
-                known.push(real);
+            let canonical = std::fs::canonicalize(&file).map_err(|e| unreadable(&file, e))?;
+            if !seen.contains(&canonical) {
+                seen.push(canonical);
                 files.push(file);
             }
         }
@@ -38,10 +38,10 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
         let hidden = file
             .file_name()
             .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        let ours = file
+        let is_config = file
             .extension()
             .is_some_and(|extension| extension == "hcl" || extension == "json");
-        if !hidden && ours && file.is_file() {
+        if !hidden && is_config && file.is_file() {
             files.push(file);
         }
     }
@@ -64,7 +64,7 @@ fn unreadable(path: &Path, source: std::io::Error) -> ConfigError {
 
 /// Reads and parses one file, as JSON if it starts with `{` and otherwise as HCL.
 pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
-    let wrong = |problem: String| ConfigError::File {
+    let file_error = |problem: String| ConfigError::File {
         path: path.to_owned(),
         problem,
     };
@@ -72,19 +72,19 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
         .map_err(|e| unreadable(path, e))?
         .len();
     if size > FILE_BYTES_MAX {
-        return Err(wrong(format!(
+        return Err(file_error(format!(
             "the file is larger than {FILE_BYTES_MAX} bytes"
         )));
     }
     let bytes = std::fs::read(path).map_err(|e| unreadable(path, e))?;
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        return Err(wrong("the file is UTF-16; save it as UTF-8".into()));
+        return Err(file_error("the file is UTF-16; save it as UTF-8".into()));
     }
     let text = String::from_utf8(bytes).map_err(|error| {
-        let good = error.utf8_error().valid_up_to();
-        let before = error.as_bytes().iter().take(good);
+        let valid_bytes = error.utf8_error().valid_up_to();
+        let before = error.as_bytes().iter().take(valid_bytes);
         let line = before.filter(|byte| **byte == b'\n').count() + 1;
-        wrong(format!(
+        file_error(format!(
             "line {line} is not valid UTF-8; save the file as UTF-8"
         ))
     })?;

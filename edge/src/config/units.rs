@@ -34,13 +34,13 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 }
 
 fn sum_of_parts(text: &str) -> Result<u128, String> {
-    let bad = || format!("{text:?} is not a duration such as 90, 60s, 20m, 10h or 10d");
+    let invalid = || format!("{text:?} is not a duration such as 90, 60s, 20m, 10h or 10d");
     let mut rest = text;
     let mut total: u128 = 0;
     while !rest.is_empty() {
         let digits = rest
             .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(bad)?;
+            .ok_or_else(invalid)?;
         let (number, tail) = rest.split_at(digits);
         let unit_end = tail
             .find(|c: char| c.is_ascii_digit() || c == '.')
@@ -54,18 +54,18 @@ fn sum_of_parts(text: &str) -> Result<u128, String> {
             "m" => 60 * 1_000_000_000,
             "h" => 3_600 * 1_000_000_000,
             "d" => 86_400 * 1_000_000_000,
-            _ => return Err(bad()),
+            _ => return Err(invalid()),
         };
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         // Twelve digits cannot overflow in any unit, and allow values far above the maximum.
         if whole.is_empty() || whole.len() > 12 || fraction.len() > 9 || number.ends_with('.') {
-            return Err(bad());
+            return Err(invalid());
         }
-        let whole: u128 = whole.parse().map_err(|_| bad())?;
+        let whole: u128 = whole.parse().map_err(|_| invalid())?;
         total += whole * unit_nanos;
         if !fraction.is_empty() {
             let scale = 10u128.pow(fraction.len() as u32);
-            let fraction: u128 = fraction.parse().map_err(|_| bad())?;
+            let fraction: u128 = fraction.parse().map_err(|_| invalid())?;
             total += fraction * unit_nanos / scale;
         }
         rest = tail;
@@ -211,13 +211,13 @@ fn is_host_name(host: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ApiUrl {
     tls: bool,
-    at: HostPort,
+    host_port: HostPort,
 }
 
 impl ApiUrl {
     /// Creates a URL from its parts.
-    pub fn new(tls: bool, at: HostPort) -> Self {
-        Self { tls, at }
+    pub fn new(tls: bool, host_port: HostPort) -> Self {
+        Self { tls, host_port }
     }
 
     /// Parses `https://host:port` or `http://host:port`. The port defaults to 443 or 80.
@@ -233,13 +233,13 @@ impl ApiUrl {
         if rest.contains(['/', '?', '#', '@']) {
             return Err("must contain only a scheme, host and port".into());
         }
-        let at = HostPort::parse_authority(rest, Some(if tls { 443 } else { 80 }))?;
-        Ok(Self { tls, at })
+        let host_port = HostPort::parse_authority(rest, Some(if tls { 443 } else { 80 }))?;
+        Ok(Self { tls, host_port })
     }
 
     /// Returns the host and port.
     pub fn host_port(&self) -> &HostPort {
-        &self.at
+        &self.host_port
     }
 
     /// Returns whether the scheme is `https`.
@@ -251,7 +251,7 @@ impl ApiUrl {
 impl fmt::Display for ApiUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "https" } else { "http" };
-        write!(f, "{scheme}://{}", self.at)
+        write!(f, "{scheme}://{}", self.host_port)
     }
 }
 
@@ -262,8 +262,8 @@ pub struct NodeName(String);
 impl NodeName {
     /// Parses a name of 1 to 128 bytes, without control characters or surrounding whitespace.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let bare = text.trim() == text && !text.chars().any(char::is_control);
-        if text.is_empty() || text.len() > NODE_NAME_BYTES_MAX || !bare {
+        let is_clean = text.trim() == text && !text.chars().any(char::is_control);
+        if text.is_empty() || text.len() > NODE_NAME_BYTES_MAX || !is_clean {
             return Err(format!(
                 "{text:?} is not a valid name: it must be 1 to {NODE_NAME_BYTES_MAX} bytes, \
                  without control characters or surrounding spaces"
@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_read_as_in_vault() {
+    fn durations_parse_as_in_vault() {
         let table: &[(&str, Option<u64>)] = &[
             ("90", Some(90_000)),
             ("60s", Some(60_000)),
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn node_names_are_what_people_call_them() {
+    fn node_names_accept_free_form_text() {
         for good in ["tenure-0.a_b", "app-vault/0", "node 1", "bücher", "a:b"] {
             assert!(NodeName::parse(good).is_ok(), "{good:?}");
         }

@@ -10,8 +10,8 @@ use super::units::parse_duration;
 /// An unconverted configuration value.
 pub type Value = Node;
 
-fn mismatch(wanted: &str, got: &Value) -> String {
-    let got = match &got.kind {
+fn mismatch(expected: &str, actual: &Value) -> String {
+    let actual = match &actual.kind {
         NodeKind::Null => "null",
         NodeKind::Bool(_) => "true or false",
         NodeKind::Number(_) => "a number",
@@ -19,7 +19,7 @@ fn mismatch(wanted: &str, got: &Value) -> String {
         NodeKind::List(..) => "a list",
         NodeKind::Object(..) => "a stanza",
     };
-    format!("must be {wanted}, but is {got}")
+    format!("must be {expected}, but is {actual}")
 }
 
 /// Converts to a non-empty string. As in Vault and OpenBao, a number is converted to its source
@@ -42,7 +42,7 @@ pub fn as_bool(value: &Value) -> Result<bool, String> {
     match &value.kind {
         NodeKind::Bool(value) => Ok(*value),
         NodeKind::Number(digits) => match hcl::number(digits) {
-            Some(Scalar::Whole(number)) => Ok(number != 0),
+            Some(Scalar::Integer(number)) => Ok(number != 0),
             _ => Err("must be true or false".into()),
         },
         NodeKind::Text(word) => match word.text.as_str() {
@@ -71,7 +71,7 @@ pub fn as_integer(value: &Value) -> Result<i128, String> {
         _ => return Err(mismatch("a whole number", value)),
     };
     match hcl::number(text) {
-        Some(Scalar::Whole(number)) => Ok(number),
+        Some(Scalar::Integer(number)) => Ok(number),
         _ => Err(format!("{text:?} is not a whole number")),
     }
 }
@@ -80,7 +80,7 @@ pub fn as_integer(value: &Value) -> Result<i128, String> {
 pub fn as_duration(value: &Value, min: Duration, max: Duration) -> Result<Duration, String> {
     let duration = match &value.kind {
         NodeKind::Number(digits) => match hcl::number(digits) {
-            Some(Scalar::Whole(seconds)) => parse_duration(&seconds.to_string())?,
+            Some(Scalar::Integer(seconds)) => parse_duration(&seconds.to_string())?,
             Some(Scalar::Float(seconds)) => {
                 Duration::try_from_secs_f64(seconds).map_err(|_| "must be a duration".to_owned())?
             }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use http::{Request, Response};
-use tenure_places::{Bounds, Claim, Full, Network, Place, Places};
+use tenure_admission::{AdmissionError, ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tower::Service;
 
-use super::conn::{self, Activity, ConnInfo, End};
+use super::conn::{self, Activity, CloseReason, ConnInfo};
 use super::proxy;
 use super::socket::{Socket, Stream};
 use super::tls::TlsReload;
@@ -28,13 +28,13 @@ use crate::limits::{ACCEPT_BACKOFF_MS, EdgeLimits};
 use crate::telemetry::ListenerMetrics;
 
 /// The minimum interval between warnings that the listener is full.
-const FULL_WARNING_EVERY: Duration = Duration::from_secs(10);
+const FULL_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The result of shutting down a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Drained {
+pub struct DrainOutcome {
     /// The number of connections closed forcibly because the drain timeout passed.
-    pub cut: usize,
+    pub force_closed: usize,
 }
 
 /// A bound listener and the service behind it.
@@ -52,12 +52,12 @@ struct Shared<S> {
     tls: Option<TlsReload>,
     limits: EdgeLimits,
     proxies: ProxyTrust,
-    places: Places<Network>,
+    limiter: FairLimiter<ClientNetwork>,
     service: S,
     metrics: ListenerMetrics,
     stop: CancellationToken,
-    cut: CancellationToken,
-    cut_count: AtomicUsize,
+    force_close: CancellationToken,
+    force_closed_count: AtomicUsize,
 }
 
 impl<S> Acceptor<S>
@@ -70,7 +70,7 @@ where
     S::Future: Send + 'static,
 {
     /// Accepts connections until `stop` is cancelled, then drains them.
-    pub async fn run(self, stop: CancellationToken) -> Drained {
+    pub async fn run(self, stop: CancellationToken) -> DrainOutcome {
         let Self {
             socket,
             tls,
@@ -79,25 +79,25 @@ where
             service,
             metrics,
         } = self;
-        let places = Places::new(Bounds {
+        let limiter = FairLimiter::new(SlotLimits {
             // Nothing is reserved, because operators cannot be recognized before their first
             // request.
-            kept: 0,
-            ..Bounds::shared(limits.connections_max)
+            reserved: 0,
+            ..SlotLimits::with_total(limits.connections_max)
         });
         let drain_max = limits.drain_max;
-        let cut = CancellationToken::new();
-        let cut_count = AtomicUsize::new(0);
+        let force_close = CancellationToken::new();
+        let force_closed_count = AtomicUsize::new(0);
         let shared = Arc::new(Shared {
             tls,
             limits,
             proxies,
-            places,
+            limiter,
             service,
             metrics,
             stop,
-            cut,
-            cut_count,
+            force_close,
+            force_closed_count,
         });
         let connections = TaskTracker::new();
         let watcher = shared
@@ -120,13 +120,13 @@ where
                 }
             };
             let activity = Arc::new(Activity::new(Instant::now()));
-            let place = match shared.place(remote, &activity) {
-                Ok(place) => place,
+            let slot = match shared.acquire_slot(remote, &activity) {
+                Ok(slot) => slot,
                 Err(full) => {
                     // Closing before the handshake is the cheapest way to reject.
                     drop(stream);
                     shared.metrics.rejected(full);
-                    if warned.is_none_or(|at| at.elapsed() >= FULL_WARNING_EVERY) {
+                    if warned.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL) {
                         warned = Some(Instant::now());
                         let max = shared.limits.connections_max;
                         let remote = remote.map(tracing::field::display);
@@ -141,7 +141,7 @@ where
             };
             let shared = shared.clone();
             connections.spawn(async move {
-                shared.connection(stream, remote, activity, place).await;
+                shared.connection(stream, remote, activity, slot).await;
             });
         }
         // From here on, the kernel refuses new connections.
@@ -151,14 +151,14 @@ where
             .await
             .is_err()
         {
-            shared.cut.cancel();
+            shared.force_close.cancel();
             connections.wait().await;
         }
         if let Some(watcher) = watcher {
             watcher.abort();
         }
-        Drained {
-            cut: shared.cut_count.load(Ordering::Relaxed),
+        DrainOutcome {
+            force_closed: shared.force_closed_count.load(Ordering::Relaxed),
         }
     }
 }
@@ -167,11 +167,11 @@ where
 /// descriptors or memory, a short pause keeps the loop from spinning.
 async fn accept_error(error: &std::io::Error) {
     use std::io::ErrorKind;
-    let of_client = matches!(
+    let is_client_error = matches!(
         error.kind(),
         ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset | ErrorKind::Interrupted
     );
-    if !of_client {
+    if !is_client_error {
         tracing::error!(%error, "failed to accept a connection");
         tokio::time::sleep(Duration::from_millis(ACCEPT_BACKOFF_MS)).await;
     }
@@ -186,20 +186,21 @@ where
     S::Future: Send + 'static,
 {
     /// Acquires a connection slot for `remote`.
-    fn place(
+    fn acquire_slot(
         &self,
         remote: Option<SocketAddr>,
         activity: &Arc<Activity>,
-    ) -> Result<Place<Network>, Full> {
+    ) -> Result<Slot<ClientNetwork>, AdmissionError> {
         let remote = remote.map(|remote| remote.ip());
         // Unix socket clients and trusted proxies stand for many clients, so no per-client limit
         // applies.
-        let claim = match remote.is_none_or(|remote| self.proxies.speaks_for_many(remote)) {
-            true => Claim::Any,
-            false => Claim::Common,
+        let class = match remote.is_none_or(|remote| self.proxies.is_trusted_proxy(remote)) {
+            true => SlotClass::Unrestricted,
+            false => SlotClass::Common,
         };
-        let from = Network::of(remote);
-        self.places.take_preemptible(from, claim, activity.clone())
+        let network = ClientNetwork::from_address(remote);
+        self.limiter
+            .acquire_preemptible(network, class, activity.clone())
     }
 
     async fn connection(
@@ -207,7 +208,7 @@ where
         mut stream: Stream,
         remote: Option<SocketAddr>,
         activity: Arc<Activity>,
-        mut place: Place<Network>,
+        mut slot: Slot<ClientNetwork>,
     ) {
         let _open = self.metrics.connection();
         let mut info = ConnInfo {
@@ -225,35 +226,35 @@ where
         if self.proxies.protocol != ProxyProtocol::Off
             && let (Either::Left(tcp), Some(remote)) = (&mut stream, remote)
         {
-            let client = proxy::client_of(tcp, remote, &self.proxies.protocol);
-            match self.in_time(&activity, client).await {
+            let client = proxy::read_client_address(tcp, remote, &self.proxies.protocol);
+            match self.with_handshake_timeout(&activity, client).await {
                 Ok(Some(client)) => info.remote = Some(client),
                 Ok(None) => return,
                 Err(error) => {
-                    self.metrics.not_proxied();
+                    self.metrics.proxy_rejected();
                     tracing::debug!(%remote, %error, "connection rejected during the PROXY protocol exchange");
                     return;
                 }
             }
             if info.remote != Some(remote) {
                 // Charge the connection to the real client instead of the proxy.
-                match self.place(info.remote, &activity) {
-                    Ok(own) => place = own,
+                match self.acquire_slot(info.remote, &activity) {
+                    Ok(client_slot) => slot = client_slot,
                     Err(full) => return self.metrics.rejected(full),
                 }
             }
         }
-        let end = match &self.tls {
+        let reason = match &self.tls {
             None => self.serve(stream, info).await,
             Some(tls) => {
                 let handshake = TlsAcceptor::from(tls.current()).accept(stream);
-                let stream = match self.in_time(&activity, handshake).await {
+                let stream = match self.with_handshake_timeout(&activity, handshake).await {
                     Ok(Some(stream)) => stream,
                     Ok(None) => return,
                     Err(error) => {
                         let timed_out = error.kind() == std::io::ErrorKind::TimedOut;
-                        let reason = if timed_out { "timeout" } else { "handshake" };
-                        self.metrics.tls_failed(reason);
+                        let failure = if timed_out { "timeout" } else { "handshake" };
+                        self.metrics.tls_failed(failure);
                         let remote = info.remote.map(tracing::field::display);
                         tracing::debug!(remote, %error, "TLS handshake failed");
                         return;
@@ -263,13 +264,13 @@ where
                 self.serve(stream, info).await
             }
         };
-        drop(place);
-        self.ended(end);
+        drop(slot);
+        self.record_close(reason);
     }
 
     /// Runs a step that precedes HTTP, with the handshake timeout. Returns `None` if the listener
     /// stops or the connection is preempted.
-    async fn in_time<T>(
+    async fn with_handshake_timeout<T>(
         &self,
         activity: &Activity,
         step: impl Future<Output = std::io::Result<T>>,
@@ -277,7 +278,7 @@ where
         tokio::select! {
             () = self.stop.cancelled() => Ok(None),
             () = activity.preempted() => {
-                self.metrics.gave_way();
+                self.metrics.preempted();
                 Ok(None)
             }
             done = tokio::time::timeout(self.limits.handshake_max, step) => match done {
@@ -287,23 +288,31 @@ where
         }
     }
 
-    async fn serve<IO>(&self, io: IO, info: ConnInfo) -> End
+    async fn serve<IO>(&self, io: IO, info: ConnInfo) -> CloseReason
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let service = self.service.clone();
-        conn::serve(io, info, service, &self.limits, &self.stop, &self.cut).await
+        conn::serve(
+            io,
+            info,
+            service,
+            &self.limits,
+            &self.stop,
+            &self.force_close,
+        )
+        .await
     }
 
-    fn ended(&self, end: End) {
-        match end {
-            End::Closed => {}
-            End::Cut => {
-                self.cut_count.fetch_add(1, Ordering::Relaxed);
-                self.metrics.cut();
+    fn record_close(&self, reason: CloseReason) {
+        match reason {
+            CloseReason::Closed => {}
+            CloseReason::Forced => {
+                self.force_closed_count.fetch_add(1, Ordering::Relaxed);
+                self.metrics.force_closed();
             }
-            End::NoPreface => self.metrics.silent(),
-            End::GaveWay => self.metrics.gave_way(),
+            CloseReason::NoPreface => self.metrics.silent(),
+            CloseReason::Preempted => self.metrics.preempted(),
         }
     }
 }

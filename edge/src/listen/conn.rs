@@ -17,7 +17,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use rustls_pki_types::CertificateDer;
-use tenure_places::{Preemptible, PreemptionPriority};
+use tenure_admission::{Preemptible, PreemptionPriority};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -49,15 +49,15 @@ pub struct ConnInfo {
 
 impl ConnInfo {
     /// Returns whether a request on this connection has presented a valid token.
-    pub fn is_known(&self) -> bool {
-        self.activity.is_known()
+    pub fn is_authenticated(&self) -> bool {
+        self.activity.is_authenticated()
     }
 
     /// Records that a request presented a valid token. The connection is then preempted only after
     /// unauthenticated ones, and never while it has an open call, so call this before starting any
     /// work.
-    pub fn token_is_valid(&self) {
-        self.activity.known.store(true, Ordering::Relaxed);
+    pub fn mark_authenticated(&self) {
+        self.activity.authenticated.store(true, Ordering::Relaxed);
     }
 
     /// Returns the connection as the preemptible holder of its calls' slots.
@@ -72,18 +72,18 @@ pub(super) struct Activity {
     since: Instant,
     bytes_read: AtomicU64,
     called: AtomicBool,
-    unauthenticated_access: AtomicUsize,
+    open_calls: AtomicUsize,
     last_call_ended_ms: AtomicU64,
     /// Whether a request has presented a valid token.
-    known: AtomicBool,
-    gone: CancellationToken,
+    authenticated: AtomicBool,
+    preemption: CancellationToken,
 }
 
 /// Preemption order: idle unauthenticated connections first, then busy unauthenticated ones, then
 /// the longest-idle authenticated ones. A busy authenticated connection is never preempted.
 impl Preemptible for Activity {
     fn priority(&self) -> Option<PreemptionPriority> {
-        let (level, since) = match (self.is_known(), self.idle_since()) {
+        let (level, since) = match (self.is_authenticated(), self.idle_since()) {
             (false, Some(idle)) => (0, idle),
             (false, None) => (1, self.since),
             (true, Some(idle)) => (2, idle),
@@ -93,7 +93,7 @@ impl Preemptible for Activity {
     }
 
     fn preempt(&self) {
-        self.gone.cancel();
+        self.preemption.cancel();
     }
 }
 
@@ -103,26 +103,26 @@ impl Activity {
             since,
             bytes_read: AtomicU64::new(0),
             called: AtomicBool::new(false),
-            unauthenticated_access: AtomicUsize::new(0),
+            open_calls: AtomicUsize::new(0),
             last_call_ended_ms: AtomicU64::new(0),
-            known: AtomicBool::new(false),
-            gone: CancellationToken::new(),
+            authenticated: AtomicBool::new(false),
+            preemption: CancellationToken::new(),
         }
     }
 
     /// Waits until the connection is preempted.
     pub(super) async fn preempted(&self) {
-        self.gone.cancelled().await;
+        self.preemption.cancelled().await;
     }
 
-    fn is_known(&self) -> bool {
-        self.known.load(Ordering::Relaxed)
+    fn is_authenticated(&self) -> bool {
+        self.authenticated.load(Ordering::Relaxed)
     }
 
     /// Counts a call as open until the guard is dropped.
     pub(super) fn begin(self: &Arc<Self>) -> OpenCall {
         self.called.store(true, Ordering::Relaxed);
-        self.unauthenticated_access.fetch_add(1, Ordering::Relaxed);
+        self.open_calls.fetch_add(1, Ordering::Relaxed);
         OpenCall(self.clone())
     }
 
@@ -135,7 +135,7 @@ impl Activity {
 
     fn idle_since(&self) -> Option<Instant> {
         let ended = Duration::from_millis(self.last_call_ended_ms.load(Ordering::Acquire));
-        (self.unauthenticated_access.load(Ordering::Acquire) == 0).then(|| self.since + ended)
+        (self.open_calls.load(Ordering::Acquire) == 0).then(|| self.since + ended)
     }
 }
 
@@ -147,23 +147,23 @@ impl Drop for OpenCall {
     fn drop(&mut self) {
         let now = self.0.since.elapsed().as_millis() as u64;
         self.0.last_call_ended_ms.fetch_max(now, Ordering::AcqRel);
-        self.0.unauthenticated_access.fetch_sub(1, Ordering::AcqRel);
+        self.0.open_calls.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
 /// An I/O wrapper that counts the bytes read from the peer.
-pub(super) struct Counted<IO> {
+pub(super) struct CountingIo<IO> {
     inner: IO,
     activity: Arc<Activity>,
 }
 
-impl<IO> Counted<IO> {
+impl<IO> CountingIo<IO> {
     pub(super) fn new(inner: IO, activity: Arc<Activity>) -> Self {
         Self { inner, activity }
     }
 }
 
-impl<IO: AsyncRead + Unpin> AsyncRead for Counted<IO> {
+impl<IO: AsyncRead + Unpin> AsyncRead for CountingIo<IO> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -179,7 +179,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Counted<IO> {
     }
 }
 
-impl<IO: AsyncWrite + Unpin> AsyncWrite for Counted<IO> {
+impl<IO: AsyncWrite + Unpin> AsyncWrite for CountingIo<IO> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -211,7 +211,7 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Counted<IO> {
 
 /// Returns a listener's HTTP settings. HTTP/1.1 and HTTP/2 share the port, and the first bytes
 /// select the version.
-fn http(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
+fn http_builder(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     let head_bytes = usize::try_from(limits.header_bytes_max).unwrap_or(usize::MAX);
     let head_wait = Duration::from_millis(limits::HTTP1_HEAD_MS_MAX);
@@ -241,15 +241,15 @@ fn http(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
 
 /// The reason why a connection closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum CloseReason {
     /// The client closed it, or both sides did after a GOAWAY.
     Closed,
     /// The server closed it forcibly, possibly with calls or data in flight.
-    Cut,
+    Forced,
     /// The server closed it because no HTTP arrived in time.
     NoPreface,
     /// The server closed it to free its slot for another client.
-    GaveWay,
+    Preempted,
 }
 
 /// Serves a connection until it closes. `stop` starts a graceful shutdown, and `force_close` closes
@@ -260,8 +260,8 @@ pub(super) async fn serve<IO, S>(
     service: S,
     limits: &EdgeLimits,
     stop: &CancellationToken,
-    cut: &CancellationToken,
-) -> End
+    force_close: &CancellationToken,
+) -> CloseReason
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
@@ -272,8 +272,8 @@ where
 {
     let activity = info.activity.clone();
     let opened = Instant::now();
-    let preface_by = opened + limits.handshake_max;
-    let old_at = opened + jittered(limits.connection_age_max, info.remote);
+    let preface_deadline = opened + limits.handshake_max;
+    let max_age_at = opened + jittered(limits.connection_age_max, info.remote);
     let tcp = TcpConnectInfo {
         local_addr: info.local,
         remote_addr: info.remote,
@@ -284,52 +284,53 @@ where
         request.extensions_mut().insert(info.clone());
         request
     });
-    let builder = http(limits);
-    let io = TokioIo::new(Counted::new(io, activity.clone()));
+    let builder = http_builder(limits);
+    let io = TokioIo::new(CountingIo::new(io, activity.clone()));
     let mut connection = pin!(builder.serve_connection(io, TowerToHyperService::new(service)));
     // Set when a graceful shutdown starts: the time at which to close forcibly.
-    let mut cut_at: Option<Instant> = None;
+    let mut force_close_at: Option<Instant> = None;
     let mut stopping = false;
     loop {
-        let look_at = cut_at.unwrap_or_else(|| next_look(&activity, limits, preface_by, old_at));
+        let check_at = force_close_at
+            .unwrap_or_else(|| next_check(&activity, limits, preface_deadline, max_age_at));
         tokio::select! {
             biased;
             ended = connection.as_mut() => {
                 if let Err(error) = ended {
                     tracing::debug!(error = %error, "connection ended with an error");
                 }
-                return End::Closed;
+                return CloseReason::Closed;
             }
-            () = cut.cancelled() => return End::Cut,
-            () = activity.preempted(), if cut_at.is_none() => {
-                if !activity.is_known() {
-                    return End::GaveWay;
+            () = force_close.cancelled() => return CloseReason::Forced,
+            () = activity.preempted(), if force_close_at.is_none() => {
+                if !activity.is_authenticated() {
+                    return CloseReason::Preempted;
                 }
                 // Shut an authenticated client down gracefully, so that it loses no request.
                 connection.as_mut().graceful_shutdown();
-                cut_at = Some(Instant::now() + IDLE_GRACE);
+                force_close_at = Some(Instant::now() + IDLE_GRACE);
             }
             () = stop.cancelled(), if !stopping => {
                 stopping = true;
                 connection.as_mut().graceful_shutdown();
                 // The listener's drain timeout normally fires first; this is a fallback.
-                cut_at = Some(Instant::now() + limits.drain_max + IDLE_GRACE);
+                force_close_at = Some(Instant::now() + limits.drain_max + IDLE_GRACE);
             }
-            () = tokio::time::sleep_until(look_at) => {
+            () = tokio::time::sleep_until(check_at) => {
                 let now = Instant::now();
-                if cut_at.is_some() {
-                    return End::Cut;
+                if force_close_at.is_some() {
+                    return CloseReason::Forced;
                 }
                 if activity.is_silent() {
-                    if now >= preface_by {
-                        return End::NoPreface;
+                    if now >= preface_deadline {
+                        return CloseReason::NoPreface;
                     }
-                } else if now >= old_at {
+                } else if now >= max_age_at {
                     connection.as_mut().graceful_shutdown();
-                    cut_at = Some(now + limits.connection_age_grace);
+                    force_close_at = Some(now + limits.connection_age_grace);
                 } else if activity.idle_since().is_some_and(|t| now >= t + limits.connection_idle_max) {
                     connection.as_mut().graceful_shutdown();
-                    cut_at = Some(now + IDLE_GRACE);
+                    force_close_at = Some(now + IDLE_GRACE);
                 }
             }
         }
@@ -337,22 +338,22 @@ where
 }
 
 /// Returns the next time at which a timeout may fire.
-fn next_look(
+fn next_check(
     activity: &Activity,
     limits: &EdgeLimits,
-    preface_by: Instant,
-    old_at: Instant,
+    preface_deadline: Instant,
+    max_age_at: Instant,
 ) -> Instant {
     let now = Instant::now();
     let idle_at = activity.idle_since().unwrap_or(now) + limits.connection_idle_max;
-    let next = idle_at.min(old_at);
-    if activity.is_silent() && now < preface_by {
+    let next = idle_at.min(max_age_at);
+    if activity.is_silent() && now < preface_deadline {
         // While the connection stays silent, only the preface deadline applies. It may also become
         // active before then.
         return if next > now {
-            next.min(preface_by)
+            next.min(preface_deadline)
         } else {
-            preface_by
+            preface_deadline
         };
     }
     // A minimum delay prevents a busy loop.

@@ -11,7 +11,7 @@ use super::protocol::Protocol;
 use crate::telemetry::MethodName;
 
 /// Maps an HTTP path to its route pattern, from a set that is fixed at build time.
-pub type PatternOf = fn(&str) -> &'static str;
+pub type RouteMatcher = fn(&str) -> &'static str;
 
 /// The gRPC methods and HTTP routes that a listener serves.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct Methods {
     known: HashSet<MethodName>,
     /// The client-streaming methods.
     streamed: HashSet<MethodName>,
-    pattern_of: PatternOf,
+    match_route: RouteMatcher,
     unknown: MethodName,
 }
 
@@ -28,7 +28,7 @@ impl Default for Methods {
         Self {
             known: HashSet::new(),
             streamed: HashSet::new(),
-            pattern_of: |_| "",
+            match_route: |_| "",
             unknown: MethodName("unknown".into()),
         }
     }
@@ -50,10 +50,10 @@ impl Methods {
     pub fn add_patterns(
         &mut self,
         patterns: impl IntoIterator<Item = &'static str>,
-        of: PatternOf,
+        matcher: RouteMatcher,
     ) {
         patterns.into_iter().for_each(|pattern| self.add(pattern));
-        self.pattern_of = of;
+        self.match_route = matcher;
     }
 
     /// Registers every method in an encoded `FileDescriptorSet`, as used for gRPC reflection.
@@ -73,16 +73,16 @@ impl Methods {
     }
 
     /// Returns whether this gRPC path is a client-streaming method.
-    pub fn takes_stream(&self, path: &str) -> bool {
+    pub fn is_client_streaming(&self, path: &str) -> bool {
         self.streamed.contains(path)
     }
 
     /// Returns the name of a request's method or route, or `unknown`.
-    pub fn name_of<T>(&self, request: &Request<T>) -> MethodName {
+    pub fn name_for_request<T>(&self, request: &Request<T>) -> MethodName {
         let path = request.uri().path();
-        match Protocol::of(request) {
+        match Protocol::from_request(request) {
             Protocol::Grpc => self.name(path),
-            Protocol::Http => self.name((self.pattern_of)(path)),
+            Protocol::Http => self.name((self.match_route)(path)),
         }
     }
 

@@ -7,9 +7,9 @@ mod layers;
 mod methods;
 mod protocol;
 pub mod proxy;
-mod refusal;
 mod socket;
 mod stack;
+mod status;
 mod tls;
 
 use std::convert::Infallible;
@@ -23,12 +23,12 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 
-pub use accept::Drained;
+pub use accept::DrainOutcome;
 pub use conn::ConnInfo;
 pub use layers::{BodyBudget, Deadline, RequestId, Reservation, ResponseBudget};
 pub use methods::Methods;
-pub use protocol::{Protocol, brings_file};
-pub use refusal::{APPLIED_KEY, Applied, ERROR_DOMAIN, refusal, refusal_until};
+pub use protocol::{Protocol, is_upload};
+pub use status::{APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details};
 pub use tls::{TlsError, TlsReload};
 
 use crate::config::{ListenAddress, ListenerConfig, ListenerTls, ProxyTrust};
@@ -61,24 +61,26 @@ pub enum ListenError {
 /// Recognizes operators' requests, which may use the reserved capacity of an overloaded node. The
 /// default recognizes none.
 #[derive(Clone, Default)]
-pub struct Operators(Option<Arc<IsOperators>>);
+pub struct OperatorMatcher(Option<Arc<OperatorPredicate>>);
 
-type IsOperators = dyn Fn(&HeaderMap, &Extensions) -> bool + Send + Sync;
+type OperatorPredicate = dyn Fn(&HeaderMap, &Extensions) -> bool + Send + Sync;
 
-impl Operators {
+impl OperatorMatcher {
     /// Creates a matcher from a predicate on a request's headers and connection. The predicate is
     /// called only when the node is at capacity, and must not block.
-    pub fn new(is_one: impl Fn(&HeaderMap, &Extensions) -> bool + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(is_one)))
+    pub fn new(
+        predicate: impl Fn(&HeaderMap, &Extensions) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self(Some(Arc::new(predicate)))
     }
 
-    fn sent<T>(&self, request: &Request<T>) -> bool {
-        let is_one = self.0.as_ref();
-        is_one.is_some_and(|is_one| is_one(request.headers(), request.extensions()))
+    fn is_operator<T>(&self, request: &Request<T>) -> bool {
+        let predicate = self.0.as_ref();
+        predicate.is_some_and(|predicate| predicate(request.headers(), request.extensions()))
     }
 }
 
-impl std::fmt::Debug for Operators {
+impl std::fmt::Debug for OperatorMatcher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OperatorMatcher").finish_non_exhaustive()
     }
@@ -98,9 +100,9 @@ pub struct Edge {
     /// The memory budget shared by all calls' bodies.
     pub bodies: BodyBudget,
     /// Recognizes requests that may use reserved capacity.
-    pub operators: Operators,
+    pub operators: OperatorMatcher,
     /// Converts a gRPC status from the middleware to an error response for HTTP clients.
-    pub refuse_http: fn(&Status) -> Response<Body>,
+    pub http_error: fn(&Status) -> Response<Body>,
 }
 
 /// A client listener that is bound but not yet serving.
@@ -152,9 +154,9 @@ impl ClientListener {
 
     /// Duplicates the listener with new limits, so that it can keep accepting while this one
     /// drains.
-    pub fn again(&self, limits: EdgeLimits) -> std::io::Result<Self> {
+    pub fn try_clone_with_limits(&self, limits: EdgeLimits) -> std::io::Result<Self> {
         Ok(Self {
-            socket: self.socket.again()?,
+            socket: self.socket.try_clone()?,
             address: self.address.clone(),
             tls: self.tls.clone(),
             limits,
@@ -192,7 +194,7 @@ pub fn serve_clients(
     service: BoxedService,
     edge: Edge,
     stop: CancellationToken,
-) -> BoxFuture<'static, Drained> {
+) -> BoxFuture<'static, DrainOutcome> {
     let acceptor = Acceptor {
         service: stack::client_stack(
             service,
@@ -237,7 +239,7 @@ pub fn serve_health(
     health: BoxedService,
     edge: Edge,
     stop: CancellationToken,
-) -> BoxFuture<'static, Drained> {
+) -> BoxFuture<'static, DrainOutcome> {
     let limits = EdgeLimits::health_only();
     let acceptor = Acceptor {
         service: stack::client_stack(health, &limits, None, &edge),

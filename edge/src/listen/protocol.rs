@@ -5,7 +5,7 @@ use http::{Method, Request, header::CONTENT_TYPE};
 use super::methods::Methods;
 
 /// The endpoints that accept a streamed upload of unlimited size.
-const FILES: [(Protocol, &str); 3] = [
+const UPLOAD_ENDPOINTS: [(Protocol, &str); 3] = [
     (Protocol::Grpc, "/tenure.v1.BackupService/RestoreSnapshot"),
     (Protocol::Http, "/v1/sys/storage/raft/snapshot"),
     (Protocol::Http, "/v1/sys/storage/raft/snapshot-force"),
@@ -22,7 +22,7 @@ pub enum Protocol {
 
 impl Protocol {
     /// Returns the protocol of `request`.
-    pub fn of<T>(request: &Request<T>) -> Self {
+    pub fn from_request<T>(request: &Request<T>) -> Self {
         let kind = request.headers().get(CONTENT_TYPE);
         match kind {
             Some(kind) if kind.as_bytes().starts_with(b"application/grpc") => Self::Grpc,
@@ -33,17 +33,17 @@ impl Protocol {
 
 /// Returns whether the request is a snapshot upload. Uploads have their own size and time limits,
 /// and their handlers authenticate the caller before reading the body.
-pub fn brings_file<T>(request: &Request<T>) -> bool {
+pub fn is_upload<T>(request: &Request<T>) -> bool {
     let writes = matches!(*request.method(), Method::POST | Method::PUT);
-    writes && FILES.contains(&(Protocol::of(request), request.uri().path()))
+    writes && UPLOAD_ENDPOINTS.contains(&(Protocol::from_request(request), request.uri().path()))
 }
 
 /// Returns whether the handler needs the complete body before it can start. Other handlers stream
 /// the body or have none.
-pub(super) fn takes_whole_body<T>(request: &Request<T>, methods: &Methods) -> bool {
-    match Protocol::of(request) {
-        _ if brings_file(request) => false,
-        Protocol::Grpc => !methods.takes_stream(request.uri().path()),
+pub(super) fn needs_full_body<T>(request: &Request<T>, methods: &Methods) -> bool {
+    match Protocol::from_request(request) {
+        _ if is_upload(request) => false,
+        Protocol::Grpc => !methods.is_client_streaming(request.uri().path()),
         Protocol::Http => matches!(
             *request.method(),
             Method::POST | Method::PUT | Method::PATCH

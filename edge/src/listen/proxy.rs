@@ -11,91 +11,91 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use crate::config::{ForwardedFor, ProxyProtocol, ProxyTrust};
-use crate::limits::{PROXY_HEADER_BYTES_MAX, PROXY_HEADER_LOOK_MS};
+use crate::limits::{PROXY_HEADER_BYTES_MAX, PROXY_HEADER_POLL_MS};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 /// The signatures of PROXY protocol versions 1 and 2.
-const GREETINGS: [&[u8]; 2] = [b"PROXY ", b"\r\n\r\n\0\r\nQUIT\n"];
+const SIGNATURES: [&[u8]; 2] = [b"PROXY ", b"\r\n\r\n\0\r\nQUIT\n"];
 
 impl ProxyTrust {
     /// Returns whether `remote` is a trusted proxy, which carries connections for many clients.
-    pub(super) fn speaks_for_many(&self, remote: IpAddr) -> bool {
+    pub(super) fn is_trusted_proxy(&self, remote: IpAddr) -> bool {
         let forwards = self.forwarded_for.as_ref();
-        forwards.is_some_and(|rule| rule.authorized.admit(Some(remote)))
+        forwards.is_some_and(|rule| rule.authorized.allows(Some(remote)))
             || match &self.protocol {
                 // With `use_always`, anyone can send a header, so the peer counts as one client
                 // until it does.
                 ProxyProtocol::Off | ProxyProtocol::UseAlways => false,
                 ProxyProtocol::AllowAuthorized(proxies)
-                | ProxyProtocol::DenyUnauthorized(proxies) => proxies.admit(Some(remote)),
+                | ProxyProtocol::DenyUnauthorized(proxies) => proxies.allows(Some(remote)),
             }
     }
 }
 
 /// How to treat a connection's PROXY header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Header {
+enum HeaderPolicy {
     /// The protocol is disabled, so no header is read.
-    Unread,
-    Believed,
+    Disabled,
+    Trusted,
     /// The header is read and discarded.
     Ignored,
     /// The connection is rejected, whether or not it has a header.
-    Refused,
+    Rejected,
 }
 
 impl ProxyProtocol {
-    fn header_of(&self, remote: IpAddr) -> Header {
-        let is_named = |proxies: &tenure_core::types::Cidrs| proxies.admit(Some(remote));
+    fn header_policy(&self, remote: IpAddr) -> HeaderPolicy {
+        let is_trusted = |proxies: &tenure_core::types::Cidrs| proxies.allows(Some(remote));
         match self {
-            Self::Off => Header::Unread,
-            Self::UseAlways => Header::Believed,
-            Self::AllowAuthorized(proxies) if !is_named(proxies) => Header::Ignored,
-            Self::DenyUnauthorized(proxies) if !is_named(proxies) => Header::Refused,
-            Self::AllowAuthorized(_) | Self::DenyUnauthorized(_) => Header::Believed,
+            Self::Off => HeaderPolicy::Disabled,
+            Self::UseAlways => HeaderPolicy::Trusted,
+            Self::AllowAuthorized(proxies) if !is_trusted(proxies) => HeaderPolicy::Ignored,
+            Self::DenyUnauthorized(proxies) if !is_trusted(proxies) => HeaderPolicy::Rejected,
+            Self::AllowAuthorized(_) | Self::DenyUnauthorized(_) => HeaderPolicy::Trusted,
         }
     }
 }
 
 /// Consumes the PROXY header, if there is one, and returns the client's address. It waits for the
 /// first bytes, so the caller must apply a timeout.
-pub(super) async fn client_of(
+pub(super) async fn read_client_address(
     stream: &mut TcpStream,
     remote: SocketAddr,
     protocol: &ProxyProtocol,
 ) -> io::Result<SocketAddr> {
-    let policy = protocol.header_of(remote.ip());
+    let policy = protocol.header_policy(remote.ip());
     match policy {
-        Header::Unread => return Ok(remote),
-        Header::Refused => {
+        HeaderPolicy::Disabled => return Ok(remote),
+        HeaderPolicy::Rejected => {
             return Err(io::Error::other(
                 "the peer is not in proxy_protocol_authorized_addrs",
             ));
         }
-        Header::Believed | Header::Ignored => {}
+        HeaderPolicy::Trusted | HeaderPolicy::Ignored => {}
     }
-    let mut seen = vec![0; PROXY_HEADER_BYTES_MAX];
+    let mut buffer = vec![0; PROXY_HEADER_BYTES_MAX];
     loop {
-        let length = stream.peek(&mut seen).await?;
+        let length = stream.peek(&mut buffer).await?;
         if length == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        match read(&seen[..length]) {
-            Read::None => return Ok(remote),
-            Read::Whole { client, length } => {
-                stream.read_exact(&mut seen[..length]).await?;
+        match parse_header(&buffer[..length]) {
+            ParsedHeader::None => return Ok(remote),
+            ParsedHeader::Complete { client, length } => {
+                stream.read_exact(&mut buffer[..length]).await?;
                 // A header without an address is the proxy's own connection, such as a health
                 // check.
                 return Ok(client
-                    .filter(|_| policy == Header::Believed)
+                    .filter(|_| policy == HeaderPolicy::Trusted)
                     .unwrap_or(remote));
             }
-            Read::Part if length < PROXY_HEADER_BYTES_MAX => {
+            ParsedHeader::Incomplete if length < PROXY_HEADER_BYTES_MAX => {
                 // Peeked bytes keep the socket readable, so poll on a timer instead of waiting for
                 // readiness.
-                tokio::time::sleep(Duration::from_millis(PROXY_HEADER_LOOK_MS)).await;
+                tokio::time::sleep(Duration::from_millis(PROXY_HEADER_POLL_MS)).await;
             }
-            Read::Part | Read::Broken => {
+            ParsedHeader::Incomplete | ParsedHeader::Invalid => {
                 return Err(io::Error::other("invalid PROXY protocol header"));
             }
         }
@@ -104,45 +104,45 @@ pub(super) async fn client_of(
 
 /// The result of parsing a connection's first bytes as a PROXY header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Read {
+pub enum ParsedHeader {
     /// The bytes are not a PROXY header.
     None,
     /// The bytes are the start of a header.
-    Part,
+    Incomplete,
     /// A complete header.
-    Whole {
+    Complete {
         /// The client's address, or `None` for the proxy's own connection.
         client: Option<SocketAddr>,
         /// The header's length in bytes.
         length: usize,
     },
     /// The bytes have a PROXY signature but are malformed.
-    Broken,
+    Invalid,
 }
 
 /// Parses a connection's first bytes as a PROXY header.
-pub fn read(bytes: &[u8]) -> Read {
-    let begins = |greeting: &&[u8]| {
-        let common = greeting.len().min(bytes.len());
-        greeting[..common] == bytes[..common]
+pub fn parse_header(bytes: &[u8]) -> ParsedHeader {
+    let matches_start = |signature: &&[u8]| {
+        let common = signature.len().min(bytes.len());
+        signature[..common] == bytes[..common]
     };
-    let Some(greeting) = GREETINGS.iter().find(|greeting| begins(greeting)) else {
-        return Read::None;
+    let Some(signature) = SIGNATURES.iter().find(|signature| matches_start(signature)) else {
+        return ParsedHeader::None;
     };
-    if bytes.len() < greeting.len() {
-        return Read::Part;
+    if bytes.len() < signature.len() {
+        return ParsedHeader::Incomplete;
     }
     let config = ParseConfig {
         include_tlvs: false,
         ..ParseConfig::default()
     };
     match ProxyHeader::parse(bytes, config) {
-        Ok((header, length)) => Read::Whole {
+        Ok((header, length)) => ParsedHeader::Complete {
             client: header.proxied_address().map(|address| address.source),
             length,
         },
-        Err(proxy_header::Error::BufferTooShort) => Read::Part,
-        Err(_) => Read::Broken,
+        Err(proxy_header::Error::BufferTooShort) => ParsedHeader::Incomplete,
+        Err(_) => ParsedHeader::Invalid,
     }
 }
 
@@ -152,7 +152,7 @@ impl ForwardedFor {
     ///
     /// # Errors
     /// The configuration rejects the request, or a trusted proxy's header is invalid.
-    pub(super) fn client_of(
+    pub(super) fn client_address(
         &self,
         headers: &HeaderMap,
         remote: SocketAddr,
@@ -165,7 +165,7 @@ impl ForwardedFor {
                 false => Ok(remote),
             };
         }
-        if !self.authorized.admit(Some(remote.ip())) {
+        if !self.authorized.allows(Some(remote.ip())) {
             return match self.reject_not_authorized {
                 true => Err(
                     "client address not authorized for x-forwarded-for and configured to reject connection",
@@ -182,14 +182,14 @@ impl ForwardedFor {
         )?;
         let address = std::str::from_utf8(hop)
             .ok()
-            .and_then(|hop| address(hop.trim()));
+            .and_then(|hop| parse_address(hop.trim()));
         let address = address.ok_or("x-forwarded-for does not contain a valid IP address")?;
         Ok(SocketAddr::new(address, remote.port()))
     }
 }
 
 /// Parses an IP address, ignoring the port that some proxies add.
-fn address(text: &str) -> Option<IpAddr> {
+fn parse_address(text: &str) -> Option<IpAddr> {
     let with_port = || text.parse::<SocketAddr>().map(|address| address.ip());
     text.parse().or_else(|_| with_port()).ok()
 }
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_is_told_from_what_clients_say() {
+    fn proxy_headers_are_distinguished_from_client_data() {
         for client in [
             &b"GET / HTTP/1.1\r\n"[..],
             b"PRI * HTTP/2.0",
@@ -213,19 +213,26 @@ mod tests {
             b"\x16\x03\x01",
             b"\r\nx",
         ] {
-            assert_eq!(read(client), Read::None, "{client:?}");
+            assert_eq!(parse_header(client), ParsedHeader::None, "{client:?}");
         }
         let whole = b"PROXY TCP4 192.0.2.1 10.0.0.1 5000 8200\r\nGET / HTTP/1.1\r\n";
         let length = 41;
         let client = Some("192.0.2.1:5000".parse().unwrap());
-        assert_eq!(read(whole), Read::Whole { client, length });
+        assert_eq!(
+            parse_header(whole),
+            ParsedHeader::Complete { client, length }
+        );
         for cut in 1..length {
-            assert_eq!(read(&whole[..cut]), Read::Part, "{cut}");
+            assert_eq!(
+                parse_header(&whole[..cut]),
+                ParsedHeader::Incomplete,
+                "{cut}"
+            );
         }
-        let own = read(b"PROXY UNKNOWN\r\n");
+        let own = parse_header(b"PROXY UNKNOWN\r\n");
         assert_eq!(
             own,
-            Read::Whole {
+            ParsedHeader::Complete {
                 client: None,
                 length: 15
             }
@@ -234,12 +241,16 @@ mod tests {
             "PROXY TCP4 192.0.2.1 10.0.0.1 5000 x\r\n",
             "PROXY TCP5 a b 1 2\r\n",
         ] {
-            assert_eq!(read(broken.as_bytes()), Read::Broken, "{broken}");
+            assert_eq!(
+                parse_header(broken.as_bytes()),
+                ParsedHeader::Invalid,
+                "{broken}"
+            );
         }
         // An unterminated version 1 line is invalid.
         assert_eq!(
-            read(&[&b"PROXY TCP4 "[..], &[b'1'; 200]].concat()),
-            Read::Broken
+            parse_header(&[&b"PROXY TCP4 "[..], &[b'1'; 200]].concat()),
+            ParsedHeader::Invalid
         );
         // Version 2, with a 4-byte no-op extension.
         let mut binary = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x10".to_vec();
@@ -247,37 +258,56 @@ mod tests {
             192, 0, 2, 1, 10, 0, 0, 1, 0x13, 0x88, 0x20, 0x08, 4, 0, 1, 0,
         ]);
         let length = binary.len();
-        assert_eq!(read(&binary), Read::Whole { client, length });
+        assert_eq!(
+            parse_header(&binary),
+            ParsedHeader::Complete { client, length }
+        );
         for cut in 1..length {
-            assert_eq!(read(&binary[..cut]), Read::Part, "{cut}");
+            assert_eq!(
+                parse_header(&binary[..cut]),
+                ParsedHeader::Incomplete,
+                "{cut}"
+            );
         }
     }
 
     #[test]
-    fn headers_are_believed_from_those_who_are_named() {
-        let (named, other) = ("10.0.0.1".parse().unwrap(), "10.0.1.1".parse().unwrap());
+    fn header_policy_depends_on_the_peer() {
+        let (trusted, other) = ("10.0.0.1".parse().unwrap(), "10.0.1.1".parse().unwrap());
         let proxies = || cidrs(&["10.0.0.0/24"]);
-        for (protocol, of_named, of_other) in [
-            (ProxyProtocol::Off, Header::Unread, Header::Unread),
-            (ProxyProtocol::UseAlways, Header::Believed, Header::Believed),
+        for (protocol, trusted_policy, other_policy) in [
+            (
+                ProxyProtocol::Off,
+                HeaderPolicy::Disabled,
+                HeaderPolicy::Disabled,
+            ),
+            (
+                ProxyProtocol::UseAlways,
+                HeaderPolicy::Trusted,
+                HeaderPolicy::Trusted,
+            ),
             (
                 ProxyProtocol::AllowAuthorized(proxies()),
-                Header::Believed,
-                Header::Ignored,
+                HeaderPolicy::Trusted,
+                HeaderPolicy::Ignored,
             ),
             (
                 ProxyProtocol::DenyUnauthorized(proxies()),
-                Header::Believed,
-                Header::Refused,
+                HeaderPolicy::Trusted,
+                HeaderPolicy::Rejected,
             ),
         ] {
-            assert_eq!(protocol.header_of(named), of_named, "{protocol:?}");
-            assert_eq!(protocol.header_of(other), of_other, "{protocol:?}");
+            assert_eq!(
+                protocol.header_policy(trusted),
+                trusted_policy,
+                "{protocol:?}"
+            );
+            assert_eq!(protocol.header_policy(other), other_policy, "{protocol:?}");
         }
     }
 
     #[test]
-    fn forwarded_addresses_are_read_as_vault_read_them() {
+    fn forwarded_for_is_handled_as_in_vault() {
         let rule = |hop_skips, reject| ForwardedFor {
             authorized: cidrs(&["10.0.0.0/24"]),
             hop_skips,
@@ -289,17 +319,17 @@ mod tests {
             for line in lines {
                 headers.append(FORWARDED_FOR, line.parse().unwrap());
             }
-            let client = rule.client_of(&headers, remote.parse().unwrap());
+            let client = rule.client_address(&headers, remote.parse().unwrap());
             client.map(|client| client.to_string()).map_err(|_| ())
         };
         let ok = |text: &str| Ok(text.to_owned());
-        let (proxy, stranger) = ("10.0.0.9:77", "10.0.1.9:77");
+        let (proxy, untrusted) = ("10.0.0.9:77", "10.0.1.9:77");
         let (lax, strict) = (rule(0, false), rule(0, true));
         assert_eq!(client(&lax, proxy, &[]), ok(proxy));
         assert_eq!(client(&strict, proxy, &[]), Err(()));
         // The header is ignored or rejected from an untrusted peer.
-        assert_eq!(client(&lax, stranger, &["192.0.2.1"]), ok(stranger));
-        assert_eq!(client(&strict, stranger, &["192.0.2.1"]), Err(()));
+        assert_eq!(client(&lax, untrusted, &["192.0.2.1"]), ok(untrusted));
+        assert_eq!(client(&strict, untrusted, &["192.0.2.1"]), Err(()));
         // The last address counts, because the client can forge the earlier ones.
         let chain = ["192.0.2.1, 192.0.2.2", "192.0.2.3,192.0.2.4"];
         assert_eq!(client(&lax, proxy, &chain), ok("192.0.2.4:77"));

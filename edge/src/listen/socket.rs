@@ -45,7 +45,9 @@ impl Socket {
                 let bound = ListenAddress::Tcp(tcp.local_addr()?);
                 Ok((Self::Tcp(tcp), bound))
             }
-            ListenAddress::Unix(at) => Ok((bind_file(at).await?, address.clone())),
+            ListenAddress::Unix(unix_address) => {
+                Ok((bind_unix(unix_address).await?, address.clone()))
+            }
         }
     }
 
@@ -64,15 +66,15 @@ impl Socket {
     }
 
     /// Duplicates the socket's file descriptor.
-    pub fn again(&self) -> Result<Self> {
+    pub fn try_clone(&self) -> Result<Self> {
         Ok(match self {
             Self::Tcp(tcp) => {
-                let again = tcp.as_fd().try_clone_to_owned()?;
-                Self::Tcp(TcpListener::from_std(again.into())?)
+                let fd = tcp.as_fd().try_clone_to_owned()?;
+                Self::Tcp(TcpListener::from_std(fd.into())?)
             }
             Self::Unix(unix, file) => {
-                let again = unix.as_fd().try_clone_to_owned()?;
-                Self::Unix(UnixListener::from_std(again.into())?, Arc::clone(file))
+                let fd = unix.as_fd().try_clone_to_owned()?;
+                Self::Unix(UnixListener::from_std(fd.into())?, Arc::clone(file))
             }
         })
     }
@@ -88,11 +90,11 @@ fn bind_tcp(address: SocketAddr) -> Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn bind_file(at: &UnixAddress) -> Result<Socket> {
-    let path = at.path.as_path();
+async fn bind_unix(unix_address: &UnixAddress) -> Result<Socket> {
+    let path = unix_address.path.as_path();
     let socket = UnixSocket::new_stream()?;
     if let Err(error) = socket.bind(path) {
-        if error.kind() != ErrorKind::AddrInUse || !is_left_over(path).await {
+        if error.kind() != ErrorKind::AddrInUse || !is_stale(path).await {
             return Err(error);
         }
         fs::remove_file(path)?;
@@ -100,36 +102,36 @@ async fn bind_file(at: &UnixAddress) -> Result<Socket> {
     }
     let file = SocketFile {
         path: path.to_owned(),
-        id: id_of(path)?,
+        id: file_id(path)?,
     };
-    if at.user.is_some() || at.group.is_some() {
-        chown(path, at.user, at.group).map_err(|error| {
+    if unix_address.user.is_some() || unix_address.group.is_some() {
+        chown(path, unix_address.user, unix_address.group).map_err(|error| {
             Error::new(
                 error.kind(),
                 format!("failed to apply socket_user and socket_group: {error}"),
             )
         })?;
     }
-    fs::set_permissions(path, fs::Permissions::from_mode(at.mode))?;
+    fs::set_permissions(path, fs::Permissions::from_mode(unix_address.mode))?;
     // Connections are refused until `listen`, so nobody connects before the permissions are set.
     Ok(Socket::Unix(socket.listen(BACKLOG)?, Arc::new(file)))
 }
 
 /// Returns whether `path` is a socket without a listener, as a killed server leaves behind.
-async fn is_left_over(path: &Path) -> bool {
+async fn is_stale(path: &Path) -> bool {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
-    let refuses = |error: Error| error.kind() == ErrorKind::ConnectionRefused;
-    is_socket && UnixStream::connect(path).await.is_err_and(refuses)
+    let is_refused = |error: Error| error.kind() == ErrorKind::ConnectionRefused;
+    is_socket && UnixStream::connect(path).await.is_err_and(is_refused)
 }
 
-fn id_of(path: &Path) -> Result<(u64, u64)> {
+fn file_id(path: &Path) -> Result<(u64, u64)> {
     let file = fs::symlink_metadata(path)?;
     Ok((file.dev(), file.ino()))
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if id_of(&self.path).is_ok_and(|id| id == self.id) {
+        if file_id(&self.path).is_ok_and(|id| id == self.id) {
             // On failure, the stale file is replaced at the next start.
             let _ = fs::remove_file(&self.path);
         }

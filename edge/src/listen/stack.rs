@@ -8,8 +8,8 @@ use tonic::body::Body;
 use tower::{Service, ServiceBuilder};
 
 use super::layers::{
-    Admit, AssembleMessages, Bottom, CatchPanic, EnforceDeadline, LimitMessages, Observe, Origin,
-    Receive, Scrub, Speak, Stack, StepLayer,
+    Admit, AssembleMessages, CatchPanic, EnforceDeadline, HttpErrors, Innermost, LimitMessages,
+    MiddlewareLayer, Observe, ReceiveBody, ResolveClient, ScrubHeaders, Stack,
 };
 use super::{BoxedService, Edge};
 use crate::config::ForwardedFor;
@@ -33,27 +33,27 @@ pub(super) fn client_stack(
     let stack = ServiceBuilder::new()
         // Request IDs, logs and metrics. It is outermost, so that rejected requests are recorded
         // too.
-        .layer(StepLayer(Observe::new(edge)))
+        .layer(MiddlewareLayer(Observe::new(edge)))
         // Converts errors from the layers below to JSON for HTTP clients.
-        .layer(StepLayer(Speak(edge.refuse_http)))
+        .layer(MiddlewareLayer(HttpErrors(edge.http_error)))
         // Takes the client's address from a trusted proxy's X-Forwarded-For.
-        .layer(StepLayer(Origin(forwarded_for.cloned())))
+        .layer(MiddlewareLayer(ResolveClient(forwarded_for.cloned())))
         // Removes headers that only nodes and proxies may set, before anything else can trust them.
-        .layer(StepLayer(Scrub))
+        .layer(MiddlewareLayer(ScrubHeaders))
         // Starts the request's deadline.
-        .layer(StepLayer(EnforceDeadline::new(limits)))
+        .layer(MiddlewareLayer(EnforceDeadline::new(limits)))
         // Enforces the message size limit, before buffering where possible, and the shared memory
         // budget.
-        .layer(StepLayer(LimitMessages::new(limits, edge)))
+        .layer(MiddlewareLayer(LimitMessages::new(limits, edge)))
         // Waits for the body, so that a slow sender does not hold an in-flight slot.
-        .layer(StepLayer(Receive::new(edge)))
+        .layer(MiddlewareLayer(ReceiveBody::new(edge)))
         // Sheds excess load before any work is done.
-        .layer(StepLayer(Admit::new(limits, edge)))
+        .layer(MiddlewareLayer(Admit::new(limits, edge)))
         // Decompresses gRPC messages and delimits those of streams; after admission, because it costs CPU.
-        .layer(StepLayer(AssembleMessages::new(limits, edge)))
+        .layer(MiddlewareLayer(AssembleMessages::new(limits, edge)))
         // Confines a panic to its call. It is innermost, so that the layers above record and format
         // the error.
-        .layer(StepLayer(CatchPanic))
-        .service(Bottom(service));
+        .layer(MiddlewareLayer(CatchPanic))
+        .service(Innermost(service));
     Stack(Arc::new(stack))
 }

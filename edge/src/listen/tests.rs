@@ -19,28 +19,28 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_types::StatusExt;
 use tower::Service;
 
-use tenure_places::Bounds;
+use tenure_admission::SlotLimits;
 
 use super::*;
 use crate::config::{LogConfig, LogFormat, LogLevel, TlsFiles};
 use crate::telemetry::{LogTarget, start_logs};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The memory budget for request bodies. One client may use a quarter of it.
 const BODIES_BYTES: usize = 16 << 20;
 
 /// A test service. The `service` field of a health check selects its behaviour.
 #[derive(Clone, Default)]
-struct Play {
+struct TestService {
     release: Arc<Notify>,
     running: Arc<AtomicUsize>,
-    most: Arc<AtomicUsize>,
+    max_running: Arc<AtomicUsize>,
     headers: Arc<Mutex<Vec<String>>>,
     client: Arc<Mutex<Option<SocketAddr>>>,
 }
 
 #[tonic::async_trait]
-impl Health for Play {
+impl Health for TestService {
     async fn check(
         &self,
         request: tonic::Request<HealthCheckRequest>,
@@ -53,7 +53,7 @@ impl Health for Play {
         let now = self.running.fetch_add(1, Ordering::SeqCst) + 1;
         let running = self.running.clone();
         let _count = Guard(running);
-        self.most.fetch_max(now, Ordering::SeqCst);
+        self.max_running.fetch_max(now, Ordering::SeqCst);
         match request.get_ref().service.as_str() {
             "wait" => self.release.notified().await,
             // Simulates the pipeline accepting a valid token.
@@ -61,7 +61,7 @@ impl Health for Play {
                 .extensions()
                 .get::<ConnInfo>()
                 .unwrap()
-                .token_is_valid(),
+                .mark_authenticated(),
             "pause" => tokio::time::sleep(Duration::from_millis(50)).await,
             "panic" => panic!(
                 "{}",
@@ -90,7 +90,7 @@ impl Drop for Guard {
     }
 }
 
-impl Play {
+impl TestService {
     /// Returns the service, with `/test.Play/…` as an alias that does not count as a health check.
     fn service(&self) -> BoxedService {
         use tower::ServiceExt;
@@ -120,32 +120,32 @@ fn edge() -> Edge {
         metrics: Arc::new(Metrics::new()),
         methods: Arc::new(methods),
         bodies: BodyBudget::new(BODIES_BYTES),
-        operators: Operators::new(|headers, _| {
+        operators: OperatorMatcher::new(|headers, _| {
             let token = headers.get("x-vault-token");
             token.is_some_and(|token| token == "root")
         }),
-        refuse_http,
+        http_error,
     }
 }
 
 /// A simplified version of the server's conversion of errors for HTTP clients.
-fn refuse_http(refusal: &Status) -> Response<Body> {
-    let status = match refusal.code() {
+fn http_error(error: &Status) -> Response<Body> {
+    let status = match error.code() {
         Code::ResourceExhausted => 413,
         _ => 400,
     };
-    let text = format!("{{\"errors\":[{:?}]}}", refusal.message());
+    let text = format!("{{\"errors\":[{:?}]}}", error.message());
     let response = Response::builder().status(status);
     response.body(Body::new(text)).unwrap()
 }
 
 struct Server {
     address: SocketAddr,
-    play: Play,
+    test_service: TestService,
     edge: Edge,
     stop: CancellationToken,
     tls: Option<TlsReload>,
-    done: tokio::task::JoinHandle<Drained>,
+    done: tokio::task::JoinHandle<DrainOutcome>,
 }
 
 async fn serve(tls: ListenerTls, limits: EdgeLimits) -> Server {
@@ -163,16 +163,16 @@ async fn serve_behind(proxies: ProxyTrust, tls: ListenerTls, limits: EdgeLimits)
     let listener = ClientListener::bind(&config).await.unwrap();
     let address = listener.address().tcp().unwrap();
     let tls = listener.tls_reload();
-    let (play, edge, stop) = (Play::default(), edge(), CancellationToken::new());
+    let (test_service, edge, stop) = (TestService::default(), edge(), CancellationToken::new());
     let done = tokio::spawn(serve_clients(
         listener,
-        play.service(),
+        test_service.service(),
         edge.clone(),
         stop.clone(),
     ));
     Server {
         address,
-        play,
+        test_service,
         edge,
         stop,
         tls,
@@ -217,32 +217,32 @@ async fn call_path(
         .await
 }
 
-fn ask(what: &str) -> tonic::Request<HealthCheckRequest> {
+fn check_request(behaviour: &str) -> tonic::Request<HealthCheckRequest> {
     tonic::Request::new(HealthCheckRequest {
-        service: what.to_owned(),
+        service: behaviour.to_owned(),
     })
 }
 
 async fn call(
     channel: Channel,
-    what: &str,
+    behaviour: &str,
 ) -> Result<tonic::Response<HealthCheckResponse>, Status> {
-    call_path(channel, "/test.Play/Check", ask(what)).await
+    call_path(channel, "/test.Play/Check", check_request(behaviour)).await
 }
 
-async fn until(what: &str, mut good: impl FnMut() -> bool) {
-    let by = tokio::time::Instant::now() + PATIENCE;
-    while !good() {
+async fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    while !condition() {
         assert!(
-            tokio::time::Instant::now() < by,
-            "timed out waiting for {what}"
+            tokio::time::Instant::now() < deadline,
+            "timed out waiting for {description}"
         );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 #[track_caller]
-fn assert_refused(status: &Status, code: Code, reason: &str, applied: &str) {
+fn assert_rejected(status: &Status, code: Code, reason: &str, applied: &str) {
     assert_eq!(status.code(), code, "{status:?}");
     let info = status.get_details_error_info().expect("ErrorInfo");
     assert_eq!(
@@ -256,47 +256,47 @@ fn assert_refused(status: &Status, code: Code, reason: &str, applied: &str) {
 }
 
 /// Asserts that the server closes the connection.
-async fn hung_up(mut stream: TcpStream) {
+async fn assert_closed(mut stream: TcpStream) {
     let mut bytes = Vec::new();
-    let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut bytes)).await;
+    let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await;
     assert!(read.is_ok(), "the connection is still open");
 }
 
 #[tokio::test]
-async fn a_call_is_answered_named_and_counted() {
+async fn call_gets_a_request_id_and_is_counted() {
     let server = plain(EdgeLimits::default()).await;
-    let mut request = ask("");
+    let mut request = check_request("");
     for header in ["x-tenure-internal-node", "x-forwarded-for", "forwarded"] {
         request
             .metadata_mut()
             .insert(header, "1.2.3.4".parse().unwrap());
     }
-    let answer = call_path(server.channel().await, "/test.Play/Check", request)
+    let response = call_path(server.channel().await, "/test.Play/Check", request)
         .await
         .unwrap();
-    assert!(answer.metadata().get("x-request-id").is_some());
-    let seen = server.play.headers.lock().unwrap().join(" ");
+    assert!(response.metadata().get("x-request-id").is_some());
+    let seen = server.test_service.headers.lock().unwrap().join(" ");
     assert!(
         !seen.contains("forwarded") && !seen.contains("internal"),
         "{seen}"
     );
-    until("the count", || {
+    wait_until("the count", || {
         server.metric("tenure_requests_total{method=\"/test.Play/Check\",code=\"OK\"} 1")
     })
     .await;
     // An unknown path never becomes a metric label.
-    let error = call_path(server.channel().await, "/made.Up/Path", ask(""))
+    let error = call_path(server.channel().await, "/made.Up/Path", check_request(""))
         .await
         .unwrap_err();
     assert_eq!(error.code(), Code::Unimplemented);
-    until("the count", || {
+    wait_until("the count", || {
         server.metric("tenure_requests_total{method=\"unknown\",code=\"UNIMPLEMENTED\"} 1")
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_message_above_the_limit_is_refused_and_the_connection_goes_on() {
+async fn oversized_message_is_rejected_and_the_connection_survives() {
     let server = plain(EdgeLimits {
         request_bytes_max: 64,
         ..EdgeLimits::default()
@@ -305,20 +305,20 @@ async fn a_message_above_the_limit_is_refused_and_the_connection_goes_on() {
     let channel = server.channel().await;
     for size in [65, 1 << 20] {
         let error = call(channel.clone(), &"x".repeat(size)).await.unwrap_err();
-        assert_refused(&error, Code::ResourceExhausted, "MESSAGE_TOO_LARGE", "no");
+        assert_rejected(&error, Code::ResourceExhausted, "MESSAGE_TOO_LARGE", "no");
     }
     call(channel, &"x".repeat(60)).await.unwrap();
 }
 
 #[tokio::test]
-async fn headers_above_the_limit_are_refused_and_the_connection_goes_on() {
+async fn oversized_headers_are_rejected_and_the_connection_survives() {
     let server = plain(EdgeLimits {
         header_bytes_max: 4 << 10,
         ..EdgeLimits::default()
     })
     .await;
     let channel = server.channel().await;
-    let mut request = ask("");
+    let mut request = check_request("");
     request
         .metadata_mut()
         .insert("x-large", "x".repeat(8 << 10).parse().unwrap());
@@ -331,7 +331,7 @@ async fn headers_above_the_limit_are_refused_and_the_connection_goes_on() {
 }
 
 #[tokio::test]
-async fn silent_and_slow_clients_are_cut() {
+async fn silent_and_slow_clients_are_disconnected() {
     let limits = EdgeLimits {
         handshake_max: Duration::from_millis(100),
         ..EdgeLimits::default()
@@ -340,24 +340,24 @@ async fn silent_and_slow_clients_are_cut() {
     let silent = TcpStream::connect(server.address).await.unwrap();
     let mut slow = TcpStream::connect(server.address).await.unwrap();
     slow.write_all(b"PRI * HTTP").await.unwrap();
-    hung_up(silent).await;
-    hung_up(slow).await;
-    until("both counted", || {
+    assert_closed(silent).await;
+    assert_closed(slow).await;
+    wait_until("both counted", || {
         server.metric("tenure_connections_ended_total{listener=\"client\",reason=\"silent\"} 2")
     })
     .await;
     let dir = tempfile::tempdir().unwrap();
     let (files, _) = certificate(dir.path());
     let server = serve(ListenerTls::Files(files), limits).await;
-    hung_up(TcpStream::connect(server.address).await.unwrap()).await;
-    until("a timeout", || {
+    assert_closed(TcpStream::connect(server.address).await.unwrap()).await;
+    wait_until("a timeout", || {
         server.metric("tenure_tls_errors_total{listener=\"client\",reason=\"timeout\"} 1")
     })
     .await;
     let mut garbage = TcpStream::connect(server.address).await.unwrap();
     garbage.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-    hung_up(garbage).await;
-    until("a failure", || {
+    assert_closed(garbage).await;
+    wait_until("a failure", || {
         server.metric("tenure_tls_errors_total{listener=\"client\",reason=\"handshake\"} 1")
     })
     .await;
@@ -367,14 +367,14 @@ async fn silent_and_slow_clients_are_cut() {
 async fn http1(address: SocketAddr, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(bytes).await.unwrap();
-    let mut answer = Vec::new();
-    let read = stream.read_to_end(&mut answer);
-    let _ = tokio::time::timeout(PATIENCE, read).await.unwrap();
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    let read = stream.read_to_end(&mut response);
+    let _ = tokio::time::timeout(TIMEOUT, read).await.unwrap();
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
-async fn http1_clients_are_answered_in_json_and_bounded() {
+async fn http1_clients_get_json_errors_and_are_limited() {
     let limits = EdgeLimits {
         connection_idle_max: Duration::from_millis(300),
         handshake_max: Duration::from_millis(100),
@@ -384,35 +384,35 @@ async fn http1_clients_are_answered_in_json_and_bounded() {
     };
     let server = plain(limits).await;
     // A request shorter than the HTTP/2 preface does not count as silence.
-    let answer = http1(server.address, b"GET /a HTTP/1.1\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 4"), "{answer}");
+    let response = http1(server.address, b"GET /a HTTP/1.1\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 4"), "{response}");
     let silent = "tenure_connections_ended_total{listener=\"client\",reason=\"silent\"} 1";
     assert!(!server.metric(silent));
     // Two requests share one connection, which closes after the idle timeout.
     let twice = "GET /a HTTP/1.1\r\n\r\n".repeat(2);
-    let answer = http1(server.address, twice.as_bytes()).await;
-    assert_eq!(answer.matches("HTTP/1.1 ").count(), 2, "{answer}");
-    assert!(answer.contains("{\"errors\":["), "{answer}");
+    let response = http1(server.address, twice.as_bytes()).await;
+    assert_eq!(response.matches("HTTP/1.1 ").count(), 2, "{response}");
+    assert!(response.contains("{\"errors\":["), "{response}");
     // An incomplete request head does not keep the connection open.
     http1(server.address, b"GET /a HTTP/1.1\r\nhost: a\r\nx-half").await;
     // Oversized bodies are rejected from their Content-Length, with or without `Expect`.
     let waits = "POST /a HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\ncontent-length: 65\r\n\r\n";
-    let answer = http1(server.address, waits.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let response = http1(server.address, waits.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
     let long = "POST /a HTTP/1.1\r\nhost: a\r\ncontent-length: 50000000\r\n\r\n";
-    let answer = http1(server.address, long.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let response = http1(server.address, long.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
     // An oversized request head.
     let head = format!("GET /a HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(9 << 10));
-    let answer = http1(server.address, head.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
+    let response = http1(server.address, head.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 431 "), "{response}");
     let many = format!("GET /a HTTP/1.1\r\n{}\r\n", "x: a\r\n".repeat(101));
-    let answer = http1(server.address, many.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
+    let response = http1(server.address, many.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 431 "), "{response}");
 }
 
 #[tokio::test]
-async fn idle_and_old_connections_end() {
+async fn idle_and_old_connections_are_closed() {
     let idle = EdgeLimits {
         connection_idle_max: Duration::from_millis(100),
         ..EdgeLimits::default()
@@ -425,7 +425,7 @@ async fn idle_and_old_connections_end() {
         let server = plain(limits).await;
         let channel = server.channel().await;
         call(channel.clone(), "").await.unwrap();
-        until("the connection to close", || {
+        wait_until("the connection to close", || {
             server.metric("tenure_connections{listener=\"client\"} 0")
         })
         .await;
@@ -447,11 +447,11 @@ async fn streams_above_the_limit_wait() {
     for result in futures_util::future::join_all(calls).await {
         result.unwrap();
     }
-    assert!(server.play.most.load(Ordering::SeqCst) <= 2);
+    assert!(server.test_service.max_running.load(Ordering::SeqCst) <= 2);
 }
 
 #[tokio::test]
-async fn overload_is_refused_at_once_and_health_is_not() {
+async fn overload_sheds_requests_but_not_health_checks() {
     let server = plain(EdgeLimits {
         inflight_requests_max: 1,
         ..EdgeLimits::default()
@@ -459,23 +459,27 @@ async fn overload_is_refused_at_once_and_health_is_not() {
     .await;
     let channel = server.channel().await;
     let busy = tokio::spawn(call(channel.clone(), "wait"));
-    until("a busy node", || {
-        server.play.running.load(Ordering::SeqCst) == 1
+    wait_until("a busy node", || {
+        server.test_service.running.load(Ordering::SeqCst) == 1
     })
     .await;
     let error = call(channel.clone(), "").await.unwrap_err();
-    assert_refused(&error, Code::ResourceExhausted, "OVERLOADED", "no");
-    call_path(channel.clone(), "/grpc.health.v1.Health/Check", ask(""))
-        .await
-        .unwrap();
+    assert_rejected(&error, Code::ResourceExhausted, "OVERLOADED", "no");
+    call_path(
+        channel.clone(),
+        "/grpc.health.v1.Health/Check",
+        check_request(""),
+    )
+    .await
+    .unwrap();
     assert!(server.metric("tenure_requests_shed_total{reason=\"full\"} 1"));
-    server.play.release.notify_one();
+    server.test_service.release.notify_one();
     busy.await.unwrap().unwrap();
     call(channel, "").await.unwrap();
 }
 
 /// Returns a request that announces `announced` bytes, sends `sent` of them and then stalls.
-fn half_sent(announced: u32, sent: usize) -> Request<Body> {
+fn partial_request(announced: u32, sent: usize) -> Request<Body> {
     use futures_util::StreamExt;
     let prefix = [&[0][..], &announced.to_be_bytes()].concat();
     let pieces = std::iter::once(prefix).chain((0..sent >> 10).map(|_| vec![7; 1 << 10]));
@@ -490,32 +494,32 @@ fn half_sent(announced: u32, sent: usize) -> Request<Body> {
 
 /// Guards against not charging partial bodies to the budget.
 #[tokio::test]
-async fn half_sent_bodies_share_a_budget_and_small_calls_go_on() {
+async fn partial_bodies_share_a_budget_and_small_calls_succeed() {
     const SENT: usize = 512 << 10;
     let server = plain(EdgeLimits::default()).await;
-    let mut half = tokio::task::JoinSet::new();
+    let mut stalled = tokio::task::JoinSet::new();
     let calls = 64;
     for _ in 0..calls {
         let mut channel = server.channel().await;
-        half.spawn(async move {
+        stalled.spawn(async move {
             std::future::poll_fn(|cx| channel.poll_ready(cx))
                 .await
                 .unwrap();
-            channel.call(half_sent(4 << 20, SENT)).await.unwrap()
+            channel.call(partial_request(4 << 20, SENT)).await.unwrap()
         });
     }
     // At most `fit` calls are admitted, and the rest are rejected.
-    let fit = Bounds::shared(BODIES_BYTES).each / SENT;
+    let fit = SlotLimits::with_total(BODIES_BYTES).per_client / SENT;
     for _ in 0..calls - fit {
-        let answer = tokio::time::timeout(PATIENCE, half.join_next()).await;
-        let answer = answer.expect("a rejection").unwrap().unwrap();
-        let status = Status::from_header_map(answer.headers()).unwrap();
-        assert_refused(&status, Code::ResourceExhausted, "OVERLOADED", "no");
+        let response = tokio::time::timeout(TIMEOUT, stalled.join_next()).await;
+        let response = response.expect("a rejection").unwrap().unwrap();
+        let status = Status::from_header_map(response.headers()).unwrap();
+        assert_rejected(&status, Code::ResourceExhausted, "OVERLOADED", "no");
     }
     let channel = server.channel().await;
     call(channel.clone(), "").await.unwrap();
-    half.shutdown().await;
-    until("the bytes to be released", || {
+    stalled.shutdown().await;
+    wait_until("the bytes to be released", || {
         server.metric("tenure_requests_inflight 0")
     })
     .await;
@@ -523,7 +527,7 @@ async fn half_sent_bodies_share_a_budget_and_small_calls_go_on() {
 }
 
 #[tokio::test]
-async fn open_streams_are_bounded_and_given_back() {
+async fn open_streams_are_limited_and_released() {
     let server = plain(EdgeLimits {
         open_calls_max: 1,
         ..EdgeLimits::default()
@@ -536,11 +540,14 @@ async fn open_streams_are_bounded_and_given_back() {
     grpc.ready().await.unwrap();
     let codec = tonic_prost::ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default();
     let path = http::uri::PathAndQuery::from_static("/test.Play/Watch");
-    let stream = grpc.server_streaming(ask(""), path, codec).await.unwrap();
+    let stream = grpc
+        .server_streaming(check_request(""), path, codec)
+        .await
+        .unwrap();
     let error = call(channel.clone(), "").await.unwrap_err();
-    assert_refused(&error, Code::ResourceExhausted, "OVERLOADED", "no");
+    assert_rejected(&error, Code::ResourceExhausted, "OVERLOADED", "no");
     drop(stream);
-    until("the stream to close", || {
+    wait_until("the stream to close", || {
         server.metric("tenure_requests_inflight 0")
     })
     .await;
@@ -548,16 +555,16 @@ async fn open_streams_are_bounded_and_given_back() {
 }
 
 #[tokio::test]
-async fn deadlines_end_calls() {
+async fn deadlines_abort_calls() {
     let limits = EdgeLimits {
         request_duration_max: Duration::from_millis(50),
         ..EdgeLimits::default()
     };
     let server = plain(limits.clone()).await;
     let error = call(server.channel().await, "wait").await.unwrap_err();
-    assert_refused(&error, Code::DeadlineExceeded, "DEADLINE_EXCEEDED", "maybe");
-    until("the handler to stop", || {
-        server.play.running.load(Ordering::SeqCst) == 0
+    assert_rejected(&error, Code::DeadlineExceeded, "DEADLINE_EXCEEDED", "maybe");
+    wait_until("the handler to stop", || {
+        server.test_service.running.load(Ordering::SeqCst) == 0
     })
     .await;
     // Call the stack directly, so that a gRPC client's own timer does not fire first.
@@ -567,7 +574,7 @@ async fn deadlines_end_calls() {
         ("1s", Code::InvalidArgument, "no"),
         ("99999999H", Code::DeadlineExceeded, "maybe"),
     ] {
-        let service = stack::client_stack(server.play.service(), &limits, None, &edge());
+        let service = stack::client_stack(server.test_service.service(), &limits, None, &edge());
         let mut request = Request::new(Body::new(http_body_util::Full::from(
             &b"\0\0\0\0\x06\x0a\x04wait"[..],
         )));
@@ -591,70 +598,76 @@ async fn deadlines_end_calls() {
 }
 
 #[tokio::test]
-async fn a_panic_ends_its_own_call_alone() {
+async fn panic_fails_only_its_own_call() {
     let server = plain(EdgeLimits::default()).await;
     let channel = server.channel().await;
     let error = call(channel.clone(), "panic").await.unwrap_err();
-    assert_refused(&error, Code::Internal, "INTERNAL", "maybe");
+    assert_rejected(&error, Code::Internal, "INTERNAL", "maybe");
     assert!(!format!("{error:?}").contains("canary"));
     call(channel, "").await.unwrap();
 }
 
 #[tokio::test]
-async fn shutdown_drains_what_is_in_flight() {
+async fn shutdown_drains_in_flight_calls() {
     let server = plain(EdgeLimits {
-        drain_max: PATIENCE,
+        drain_max: TIMEOUT,
         ..EdgeLimits::default()
     })
     .await;
     let busy = tokio::spawn(call(server.channel().await, "wait"));
-    until("a call", || server.play.running.load(Ordering::SeqCst) == 1).await;
+    wait_until("a call", || {
+        server.test_service.running.load(Ordering::SeqCst) == 1
+    })
+    .await;
     server.stop.cancel();
-    let by = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while TcpStream::connect(server.address).await.is_ok() {
         assert!(
-            tokio::time::Instant::now() < by,
+            tokio::time::Instant::now() < deadline,
             "the listener still accepts connections"
         );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(!server.done.is_finished());
-    server.play.release.notify_one();
+    server.test_service.release.notify_one();
     busy.await.unwrap().unwrap();
-    let drained = tokio::time::timeout(PATIENCE, server.done)
+    let drained = tokio::time::timeout(TIMEOUT, server.done)
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(drained, Drained { cut: 0 });
+    assert_eq!(drained, DrainOutcome { force_closed: 0 });
 }
 
 #[tokio::test]
-async fn shutdown_cuts_what_does_not_end() {
+async fn shutdown_closes_calls_after_the_drain_timeout() {
     let limits = EdgeLimits {
         drain_max: Duration::from_millis(100),
         ..EdgeLimits::default()
     };
     let server = plain(limits).await;
     let busy = tokio::spawn(call(server.channel().await, "wait"));
-    until("a call", || server.play.running.load(Ordering::SeqCst) == 1).await;
+    wait_until("a call", || {
+        server.test_service.running.load(Ordering::SeqCst) == 1
+    })
+    .await;
     server.stop.cancel();
-    let drained = tokio::time::timeout(PATIENCE, server.done)
+    let drained = tokio::time::timeout(TIMEOUT, server.done)
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(drained, Drained { cut: 1 });
+    assert_eq!(drained, DrainOutcome { force_closed: 1 });
     assert!(busy.await.unwrap().is_err());
 }
 
 /// Writes a new certificate for localhost.
 fn certificate(dir: &Path) -> (TlsFiles, CertificateDer<'static>) {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let files = TlsFiles::new(dir.join("cert.pem"), dir.join("key.pem"));
-    std::fs::write(&files.cert_file, made.cert.pem()).unwrap();
-    std::fs::write(&files.key_file, made.signing_key.serialize_pem()).unwrap();
+    std::fs::write(&files.cert_file, generated.cert.pem()).unwrap();
+    std::fs::write(&files.key_file, generated.signing_key.serialize_pem()).unwrap();
     (
         files,
-        CertificateDer::from_pem_slice(made.cert.pem().as_bytes()).unwrap(),
+        CertificateDer::from_pem_slice(generated.cert.pem().as_bytes()).unwrap(),
     )
 }
 
@@ -665,7 +678,7 @@ async fn call_tls(address: SocketAddr, trusted: &CertificateDer<'static>) -> Res
 
 /// Like [`call_tls`], but sends `preamble` in plaintext before the handshake.
 async fn call_tls_after(
-    before: &'static [u8],
+    preamble: &'static [u8],
     address: SocketAddr,
     trusted: &CertificateDer<'static>,
 ) -> Result<(), String> {
@@ -683,7 +696,7 @@ async fn call_tls_after(
         let connector = connector.clone();
         async move {
             let mut tcp = TcpStream::connect(address).await?;
-            tcp.write_all(before).await?;
+            tcp.write_all(preamble).await?;
             let name = ServerName::try_from("localhost").unwrap();
             connector.connect(name, tcp).await.map(TokioIo::new)
         }
@@ -697,7 +710,7 @@ async fn call_tls_after(
 }
 
 #[tokio::test]
-async fn certificates_are_replaced_while_running_and_bad_ones_are_not_taken() {
+async fn reload_applies_valid_certificates_and_rejects_invalid_ones() {
     let dir = tempfile::tempdir().unwrap();
     let (mut files, first) = certificate(dir.path());
     files.reload_interval = Duration::from_secs(3600);
@@ -744,10 +757,10 @@ async fn certificates_are_replaced_when_the_files_change() {
     files.reload_interval = Duration::from_millis(20);
     let server = serve(ListenerTls::Files(files), EdgeLimits::default()).await;
     let (_, second) = certificate(dir.path());
-    let by = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while call_tls(server.address, &second).await.is_err() {
         assert!(
-            tokio::time::Instant::now() < by,
+            tokio::time::Instant::now() < deadline,
             "the new certificate is not in use"
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -755,7 +768,7 @@ async fn certificates_are_replaced_when_the_files_change() {
 }
 
 #[tokio::test]
-async fn client_certificates_can_be_demanded() {
+async fn client_certificates_can_be_required() {
     let dir = tempfile::tempdir().unwrap();
     let (mut files, own) = certificate(dir.path());
     files.client_ca_file = Some(files.cert_file.clone());
@@ -785,19 +798,19 @@ impl std::io::Write for Captured {
 async fn no_metadata_value_reaches_the_log_at_trace() {
     // Re-run in a separate process. `tracing` caches callsite interest globally, and concurrent
     // tests use other subscribers or none.
-    const ALONE: &str = "TENURE_TEST_ALONE";
-    if std::env::var_os(ALONE).is_none() {
+    const CHILD_MARKER: &str = "TENURE_TEST_ALONE";
+    if std::env::var_os(CHILD_MARKER).is_none() {
         let own = std::env::current_exe().unwrap();
         let name = "listen::tests::no_metadata_value_reaches_the_log_at_trace";
-        let alone = std::process::Command::new(own)
+        let child = std::process::Command::new(own)
             .args(["--exact", name, "--nocapture"])
-            .env(ALONE, "1")
+            .env(CHILD_MARKER, "1")
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&alone.stdout);
+        let stdout = String::from_utf8_lossy(&child.stdout);
         assert!(
-            alone.status.success() && said.contains("1 passed"),
-            "{said}"
+            child.status.success() && stdout.contains("1 passed"),
+            "{stdout}"
         );
         return;
     }
@@ -815,9 +828,9 @@ async fn no_metadata_value_reaches_the_log_at_trace() {
     };
     let server = plain(limits).await;
     let channel = server.channel().await;
-    for what in ["", "panic", &"hvs.canary".repeat(20)] {
+    for behaviour in ["", "panic", &"hvs.canary".repeat(20)] {
         for path in ["/test.Play/Check", "/hvs.canary/hvs.canary"] {
-            let mut request = ask(what);
+            let mut request = check_request(behaviour);
             let metadata = request.metadata_mut();
             metadata.insert("authorization", "Bearer hvs.canary".parse().unwrap());
             metadata.insert("x-vault-token", "hvs.canary".parse().unwrap());
@@ -847,14 +860,14 @@ async fn no_metadata_value_reaches_the_log_at_trace() {
     assert!(!text.contains("canary"), "{text}");
 }
 
-mod crowds;
+mod fairness;
 mod proxies;
 mod socket;
 
 #[tokio::test]
-async fn the_health_listener_serves_health_alone() {
+async fn health_listener_serves_only_health_checks() {
     let stop = CancellationToken::new();
-    let health = BoxedService::new(Routes::new(HealthServer::new(Play::default())));
+    let health = BoxedService::new(Routes::new(HealthServer::new(TestService::default())));
     let listener = HealthListener::bind("127.0.0.1:0".parse().unwrap())
         .await
         .unwrap();
@@ -866,16 +879,23 @@ async fn the_health_listener_serves_health_alone() {
         .await
         .unwrap();
     let check = "/grpc.health.v1.Health/Check";
-    let answer = call_path(channel.clone(), check, ask("")).await.unwrap();
-    assert_eq!(answer.into_inner().status, 1);
-    let other = call_path(channel.clone(), "/tenure.v1.TokenService/Create", ask("")).await;
+    let response = call_path(channel.clone(), check, check_request(""))
+        .await
+        .unwrap();
+    assert_eq!(response.into_inner().status, 1);
+    let other = call_path(
+        channel.clone(),
+        "/tenure.v1.TokenService/Create",
+        check_request(""),
+    )
+    .await;
     assert_eq!(other.unwrap_err().code(), Code::Unimplemented);
-    let error = call_path(channel, check, ask(&"x".repeat(2048)))
+    let error = call_path(channel, check, check_request(&"x".repeat(2048)))
         .await
         .unwrap_err();
-    assert_refused(&error, Code::ResourceExhausted, "MESSAGE_TOO_LARGE", "no");
+    assert_rejected(&error, Code::ResourceExhausted, "MESSAGE_TOO_LARGE", "no");
     stop.cancel();
-    tokio::time::timeout(PATIENCE, done).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, done).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -903,12 +923,12 @@ async fn metrics_are_served_over_http() {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut text = String::new();
-        tokio::time::timeout(PATIENCE, stream.read_to_string(&mut text))
+        tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut text))
             .await
             .unwrap()
             .unwrap();
         assert!(text.contains(expected), "{text}");
     }
     stop.cancel();
-    tokio::time::timeout(PATIENCE, done).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, done).await.unwrap().unwrap();
 }

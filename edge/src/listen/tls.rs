@@ -13,7 +13,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{TlsFiles, TlsVersion, is_named};
+use crate::config::{TlsFiles, TlsVersion, suite_has_name};
 use crate::limits::FILE_BYTES_MAX;
 
 /// The application protocols offered through ALPN, in order of preference.
@@ -97,11 +97,11 @@ impl TlsReload {
 
     /// Reloads the current files, as on SIGHUP, or switches to `replacement`. On failure, the old
     /// certificate stays in use and its files are still watched.
-    pub async fn reload(&self, instead: Option<TlsFiles>) -> Result<(), TlsError> {
+    pub async fn reload(&self, replacement: Option<TlsFiles>) -> Result<(), TlsError> {
         let this = self.clone();
         let reloaded = tokio::task::spawn_blocking(move || {
             let old = this.inner.files.load_full();
-            let files = instead.map_or_else(|| Arc::clone(&old), Arc::new);
+            let files = replacement.map_or_else(|| Arc::clone(&old), Arc::new);
             this.inner.files.store(Arc::clone(&files));
             let reloaded = this.reload_now(stamp(&files));
             if reloaded.is_err() {
@@ -165,11 +165,11 @@ fn stamp(files: &TlsFiles) -> Stamp {
         Some(&files.key_file),
         files.client_ca_file.as_ref(),
     ];
-    let of = |path: &PathBuf| {
+    let file_stamp = |path: &PathBuf| {
         let meta = std::fs::metadata(path).ok()?;
         Some((meta.modified().ok()?, meta.len(), meta.ino()))
     };
-    all.into_iter().flatten().map(of).collect()
+    all.into_iter().flatten().map(file_stamp).collect()
 }
 
 fn warn_if_readable_by_all(key: &Path) {
@@ -190,10 +190,10 @@ fn build(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     })?;
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     if let Some(names) = &files.cipher_suites {
-        let wanted = |suite: &SupportedCipherSuite| {
-            suite.tls13().is_some() || names.iter().any(|name| is_named(suite, name))
+        let is_enabled = |suite: &SupportedCipherSuite| {
+            suite.tls13().is_some() || names.iter().any(|name| suite_has_name(suite, name))
         };
-        provider.cipher_suites.retain(wanted);
+        provider.cipher_suites.retain(is_enabled);
     }
     let provider = Arc::new(provider);
     let mut versions: Vec<&rustls::SupportedProtocolVersion> = Vec::new();

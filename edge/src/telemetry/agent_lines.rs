@@ -14,7 +14,7 @@ use tracing_subscriber::{
 };
 
 /// The target prefix of the agent's modules.
-const AGENT: &str = "tenure_agent::";
+const AGENT_TARGET_PREFIX: &str = "tenure_agent::";
 
 /// A `tracing` event formatter for Vault Agent's log format.
 pub(super) struct AgentLines;
@@ -38,28 +38,28 @@ where
             Level::DEBUG => "[DEBUG]",
             Level::TRACE => "[TRACE]",
         };
-        let mut said = Said::default();
-        event.record(&mut said);
+        let mut text = EventText::default();
+        event.record(&mut text);
         SystemTime.format_time(&mut writer)?;
         let module = module(metadata.target());
-        writeln!(writer, " {level:<7} {module}: {}", said.line())
+        writeln!(writer, " {level:<7} {module}: {}", text.line())
     }
 }
 
 /// Converts a target such as `tenure_agent::sink::file` to `sink.file`.
 fn module(target: &str) -> String {
-    let target = target.strip_prefix(AGENT).unwrap_or(target);
+    let target = target.strip_prefix(AGENT_TARGET_PREFIX).unwrap_or(target);
     target.replace("::", ".")
 }
 
 /// Collects the message and fields of an event.
 #[derive(Default)]
-struct Said {
+struct EventText {
     message: String,
     fields: String,
 }
 
-impl Said {
+impl EventText {
     fn line(self) -> String {
         match self.fields.is_empty() {
             true => self.message,
@@ -86,7 +86,7 @@ impl Said {
     }
 }
 
-impl Visit for Said {
+impl Visit for EventText {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.add(field, value);
     }
@@ -105,9 +105,9 @@ mod tests {
     use crate::config::{LogConfig, LogFormat, LogLevel};
 
     #[derive(Clone, Default)]
-    struct Kept(Arc<Mutex<Vec<u8>>>);
+    struct Captured(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for Kept {
+    impl io::Write for Captured {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -119,13 +119,13 @@ mod tests {
     }
 
     #[test]
-    fn lines_read_as_those_of_vaults_agent() {
-        let kept = Kept::default();
+    fn lines_match_the_vault_agent_format() {
+        let captured = Captured::default();
         let config = LogConfig {
             level: LogLevel::Debug,
             format: LogFormat::Agent,
         };
-        let target = LogTarget::Writer(Box::new(kept.clone()));
+        let target = LogTarget::Writer(Box::new(captured.clone()));
         let (subscriber, handle) = start_logs(config, target, &Metrics::new()).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             let path = std::path::Path::new("/run/a");
@@ -134,7 +134,7 @@ mod tests {
             tracing::error!(target: "tenure_agent::auth::handler", "two\nlines");
         });
         handle.flush();
-        let text = String::from_utf8(kept.0.lock().unwrap().clone()).unwrap();
+        let text = String::from_utf8(captured.0.lock().unwrap().clone()).unwrap();
         let lines: Vec<_> = text
             .lines()
             .map(|line| line.split_once("Z ").unwrap().1)

@@ -21,12 +21,12 @@ use tracing_subscriber::{Layer, Registry, reload};
 
 use super::Metrics;
 use super::agent_lines::AgentLines;
-use super::repeats::{self, Repeats, Sparing};
+use super::repeats::{self, DedupFormatter, Repeats};
 use crate::config::{LogConfig, LogFormat, LogLevel};
-use crate::limits::{LOG_FLUSH_MS_MAX, LOG_QUEUE_LINES_MAX, LOG_REPEATS_LOOK_MS};
+use crate::limits::{LOG_FLUSH_MS_MAX, LOG_QUEUE_LINES_MAX, LOG_REPEATS_POLL_MS};
 
 /// The target prefix of Tenure's crates.
-pub(super) const OURS: &str = "tenure";
+pub(super) const TENURE_TARGET_PREFIX: &str = "tenure";
 
 /// The destination of log lines.
 pub enum LogTarget {
@@ -81,10 +81,10 @@ impl LogHandle {
     /// Blocks until the lines queued so far are written, or a timeout passes. Call it when the
     /// process exits.
     pub fn flush(&self) {
-        repeats::tell(self.repeats.all());
+        repeats::log_suppressed(self.repeats.drain_all());
         let goal = self.queue.queued.load(Ordering::Acquire);
-        let by = Instant::now() + Duration::from_millis(LOG_FLUSH_MS_MAX);
-        while self.queue.written.load(Ordering::Acquire) < goal && Instant::now() < by {
+        let deadline = Instant::now() + Duration::from_millis(LOG_FLUSH_MS_MAX);
+        while self.queue.written.load(Ordering::Acquire) < goal && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -123,10 +123,10 @@ pub fn start_logs(
         LogTarget::Writer(writer) => writer,
     };
     let repeats = Repeats::default();
-    let looked_at = repeats.clone();
+    let writer_repeats = repeats.clone();
     std::thread::Builder::new()
         .name("logs".into())
-        .spawn(move || write_lines(&receiver, output, &written, &looked_at))?;
+        .spawn(move || write_lines(&receiver, output, &written, &writer_repeats))?;
     let (filter, level) = reload::Layer::new(filter(config.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(false)
@@ -135,21 +135,21 @@ pub fn start_logs(
     let lines = match config.format {
         LogFormat::Json => lines
             .fmt_fields(JsonFields::new())
-            .event_format(Sparing {
+            .event_format(DedupFormatter {
                 inner: format.json().flatten_event(true).with_span_list(false),
                 repeats: repeats.clone(),
                 json: true,
             })
             .boxed(),
         LogFormat::Standard => lines
-            .event_format(Sparing {
+            .event_format(DedupFormatter {
                 inner: format,
                 repeats: repeats.clone(),
                 json: false,
             })
             .boxed(),
         LogFormat::Agent => lines
-            .event_format(Sparing {
+            .event_format(DedupFormatter {
                 inner: AgentLines,
                 repeats: repeats.clone(),
                 json: false,
@@ -166,7 +166,7 @@ pub fn start_logs(
 }
 
 fn filter(level: LogLevel) -> Targets {
-    let (ours, others) = match level {
+    let (tenure_level, dependency_level) = match level {
         LogLevel::Trace => (LevelFilter::TRACE, LevelFilter::INFO),
         LogLevel::Debug => (LevelFilter::DEBUG, LevelFilter::INFO),
         LogLevel::Info => (LevelFilter::INFO, LevelFilter::WARN),
@@ -174,10 +174,10 @@ fn filter(level: LogLevel) -> Targets {
         LogLevel::Error => (LevelFilter::ERROR, LevelFilter::ERROR),
     };
     Targets::new()
-        .with_default(others)
+        .with_default(dependency_level)
         // RocksDB logs all of its options as warnings at every start.
         .with_target("rocksdb", LevelFilter::ERROR)
-        .with_target(OURS, ours)
+        .with_target(TENURE_TARGET_PREFIX, tenure_level)
 }
 
 fn write_lines(
@@ -186,16 +186,16 @@ fn write_lines(
     written: &AtomicU64,
     repeats: &Repeats,
 ) {
-    let look_every = Duration::from_millis(LOG_REPEATS_LOOK_MS);
-    let mut looked = Instant::now();
+    let poll_interval = Duration::from_millis(LOG_REPEATS_POLL_MS);
+    let mut last_poll = Instant::now();
     // A failing output, such as a closed pipe, must not stop the thread or the process.
     loop {
         let now = Instant::now();
-        if now.duration_since(looked) >= look_every {
-            looked = now;
-            repeats::tell(repeats.ended(now));
+        if now.duration_since(last_poll) >= poll_interval {
+            last_poll = now;
+            repeats::log_suppressed(repeats.drain_expired(now));
         }
-        match lines.recv_timeout(look_every) {
+        match lines.recv_timeout(poll_interval) {
             Ok(line) => {
                 let _ = output.write_all(&line).and_then(|()| output.flush());
                 written.fetch_add(1, Ordering::AcqRel);
@@ -286,9 +286,9 @@ mod tests {
     use super::*;
 
     /// A writer that blocks until it is released, and records what was written.
-    struct Stuck(Receiver<()>, Arc<Mutex<Vec<u8>>>);
+    struct BlockedWriter(Receiver<()>, Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Stuck {
+    impl Write for BlockedWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             let _ = self.0.recv();
             self.1.lock().unwrap().extend_from_slice(bytes);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stuck_output_loses_lines_and_blocks_nobody() {
+    fn blocked_output_drops_lines_without_blocking_callers() {
         let metrics = Metrics::new();
         let (release, stuck) = mpsc::channel();
         let seen = Arc::new(Mutex::new(Vec::new()));
@@ -309,7 +309,7 @@ mod tests {
             level: LogLevel::Debug,
             format: LogFormat::Json,
         };
-        let target = LogTarget::Writer(Box::new(Stuck(stuck, seen.clone())));
+        let target = LogTarget::Writer(Box::new(BlockedWriter(stuck, seen.clone())));
         let (subscriber, handle) = start_logs(config, target, &metrics).unwrap();
         let extra = 100;
         tracing::subscriber::with_default(subscriber, || {
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_changes_while_running_and_others_stay_quiet() {
+    fn level_changes_at_runtime_and_dependencies_stay_quiet() {
         let metrics = Metrics::new();
         let (release, go) = mpsc::channel();
         drop(release);
@@ -347,7 +347,7 @@ mod tests {
             level: LogLevel::Info,
             format: LogFormat::Standard,
         };
-        let target = LogTarget::Writer(Box::new(Stuck(go, seen.clone())));
+        let target = LogTarget::Writer(Box::new(BlockedWriter(go, seen.clone())));
         let (subscriber, handle) = start_logs(config, target, &metrics).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::debug!(target: "tenure_x", "one");
@@ -365,14 +365,14 @@ mod tests {
         }
     }
     #[test]
-    fn what_repeats_is_written_once_with_a_count() {
+    fn repeated_messages_are_logged_once_with_a_count() {
         for format in [LogFormat::Json, LogFormat::Standard] {
             let metrics = Metrics::new();
             let (release, go) = mpsc::channel();
             drop(release);
             let seen = Arc::new(Mutex::new(Vec::new()));
             let level = LogLevel::Debug;
-            let target = LogTarget::Writer(Box::new(Stuck(go, seen.clone())));
+            let target = LogTarget::Writer(Box::new(BlockedWriter(go, seen.clone())));
             let (subscriber, handle) =
                 start_logs(LogConfig { level, format }, target, &metrics).unwrap();
             tracing::subscriber::with_default(subscriber, || {

@@ -11,7 +11,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use tenure_places::Full;
+use tenure_admission::AdmissionError;
 use tonic::Code;
 
 /// The upper bounds of the latency buckets. They range from a cached read (0.1 ms), through a call
@@ -68,7 +68,7 @@ struct ReasonLabels {
 
 /// The reason why a request or stream was shed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shed {
+pub enum ShedReason {
     /// The node is at its in-flight request limit.
     Full,
     /// The client has reached its share of that limit.
@@ -80,28 +80,28 @@ pub enum Shed {
     /// Request bodies have exhausted their memory budget.
     Bytes,
     /// Unread responses have exhausted their memory budget.
-    Answers,
+    Responses,
     /// The stream limit is reached.
     Streams,
 }
 
-impl From<Full> for Shed {
-    fn from(full: Full) -> Self {
-        match full {
-            Full::All => Self::Full,
-            Full::Share => Self::Share,
+impl From<AdmissionError> for ShedReason {
+    fn from(error: AdmissionError) -> Self {
+        match error {
+            AdmissionError::Exhausted => Self::Full,
+            AdmissionError::ClientLimit => Self::Share,
         }
     }
 }
 
-impl Shed {
+impl ShedReason {
     const ALL: [Self; 7] = [
         Self::Full,
         Self::Share,
         Self::Arriving,
         Self::Slow,
         Self::Bytes,
-        Self::Answers,
+        Self::Responses,
         Self::Streams,
     ];
 
@@ -112,7 +112,7 @@ impl Shed {
             Self::Arriving => "arriving",
             Self::Slow => "slow",
             Self::Bytes => "bytes",
-            Self::Answers => "answers",
+            Self::Responses => "answers",
             Self::Streams => "streams",
         }
     }
@@ -129,7 +129,7 @@ pub struct Metrics {
     shed: Family<ReasonLabels, Counter>,
     connections: Family<ListenerLabels, Gauge>,
     connections_opened: Family<ListenerLabels, Counter>,
-    connections_refused: Family<ListenerReasonLabels, Counter>,
+    connections_ended: Family<ListenerReasonLabels, Counter>,
     tls_errors: Family<ListenerReasonLabels, Counter>,
     log_lines_dropped: Counter,
 }
@@ -157,12 +157,12 @@ impl Metrics {
             shed: Family::default(),
             connections: Family::default(),
             connections_opened: Family::default(),
-            connections_refused: Family::default(),
+            connections_ended: Family::default(),
             tls_errors: Family::default(),
             log_lines_dropped: Counter::default(),
         };
         // A family without series is omitted from the output, so each reason starts at zero.
-        for reason in Shed::ALL.map(Shed::as_str) {
+        for reason in ShedReason::ALL.map(ShedReason::as_str) {
             drop(metrics.shed.get_or_create(&ReasonLabels { reason }));
         }
         metrics.register(|registry| {
@@ -195,11 +195,11 @@ impl Metrics {
             );
             let opened = metrics.connections_opened.clone();
             registry.register("connections_opened", "Accepted connections", opened);
-            let refused = metrics.connections_refused.clone();
+            let ended = metrics.connections_ended.clone();
             registry.register(
                 "connections_ended",
                 "Connections rejected or closed by the listener, by reason",
-                refused,
+                ended,
             );
             registry.register(
                 "tls_errors",
@@ -248,8 +248,8 @@ impl Metrics {
     }
 
     /// Counts a request that was shed.
-    pub fn shed(&self, why: Shed) {
-        let reason = why.as_str();
+    pub fn shed(&self, shed_reason: ShedReason) {
+        let reason = shed_reason.as_str();
         self.shed.get_or_create(&ReasonLabels { reason }).inc();
     }
 
@@ -297,45 +297,42 @@ impl ListenerMetrics {
         ConnectionGuard(gauge)
     }
 
-    fn ended(&self, reason: &'static str) {
+    fn count_ended(&self, reason: &'static str) {
         let labels = ListenerReasonLabels {
             listener: self.name,
             reason,
         };
-        self.metrics
-            .connections_refused
-            .get_or_create(&labels)
-            .inc();
+        self.metrics.connections_ended.get_or_create(&labels).inc();
     }
 
     /// Counts a connection that was rejected because the listener or the client's share was full.
-    pub(crate) fn rejected(&self, full: Full) {
-        self.ended(full.as_str());
+    pub(crate) fn rejected(&self, error: AdmissionError) {
+        self.count_ended(error.as_str());
     }
 
     /// Counts a connection that was preempted.
-    pub(crate) fn gave_way(&self) {
-        self.ended("gave_way");
+    pub(crate) fn preempted(&self) {
+        self.count_ended("gave_way");
     }
 
     /// Counts a connection that failed the PROXY protocol checks.
-    pub(crate) fn not_proxied(&self) {
-        self.ended("proxy_protocol");
+    pub(crate) fn proxy_rejected(&self) {
+        self.count_ended("proxy_protocol");
     }
 
     /// Counts a connection that was closed forcibly.
-    pub(crate) fn cut(&self) {
-        self.ended("cut");
+    pub(crate) fn force_closed(&self) {
+        self.count_ended("cut");
     }
 
     /// Counts a connection that sent nothing before the handshake timeout.
     pub(crate) fn silent(&self) {
-        self.ended("silent");
+        self.count_ended("silent");
     }
 
     /// Counts a failed `accept`.
     pub(crate) fn accept_failed(&self) {
-        self.ended("accept_failed");
+        self.count_ended("accept_failed");
     }
 
     /// Counts a failed TLS handshake.

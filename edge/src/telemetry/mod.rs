@@ -9,6 +9,8 @@ mod scrape;
 mod summary;
 
 pub use logs::{LogHandle, LogTarget, install_logs, start_logs};
-pub use metrics::{ConnectionGuard, InflightGuard, ListenerMetrics, MethodName, Metrics, Shed};
+pub use metrics::{
+    ConnectionGuard, InflightGuard, ListenerMetrics, MethodName, Metrics, ShedReason,
+};
 pub use scrape::{MetricsListener, OPEN_METRICS, serve_metrics};
 pub use summary::summary;

@@ -16,46 +16,46 @@ use tracing_subscriber::{
     registry::LookupSpan,
 };
 
-use super::logs::OURS;
+use super::logs::TENURE_TARGET_PREFIX;
 use crate::limits::{
-    LOG_NEWS_PER_MINUTE, LOG_PLACE_LINES_PER_MINUTE, LOG_REPEAT_MS, LOG_REPEAT_TEXT_BYTES_MAX,
-    LOG_REPEATS_KEPT_MAX,
+    LOG_CALLSITE_LINES_PER_MINUTE, LOG_INFO_REPEATS_PER_MINUTE, LOG_REPEAT_MS,
+    LOG_REPEAT_TEXT_BYTES_MAX, LOG_REPEATS_TRACKED_MAX,
 };
 
 /// The deduplication window.
-const EVERY: Duration = Duration::from_millis(LOG_REPEAT_MS);
+const WINDOW: Duration = Duration::from_millis(LOG_REPEAT_MS);
 /// Numbers with at least this many digits are ignored when comparing messages. They are usually
 /// times, ports or indexes.
-const DIGITS_OF_MEASURE: usize = 4;
+const IGNORED_NUMBER_DIGITS_MIN: usize = 4;
 
 /// Tracks recently logged messages.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Repeats(Arc<Mutex<Lately>>);
+pub(super) struct Repeats(Arc<Mutex<RecentLines>>);
 
 #[derive(Debug, Default)]
-struct Lately {
+struct RecentLines {
     /// Counts by call site and text fingerprint.
     messages: HashMap<(Identifier, u64), Message>,
     /// Counts by call site only, which also limits messages whose text always differs.
-    places: HashMap<Identifier, Count>,
+    callsites: HashMap<Identifier, WindowCount>,
 }
 
 #[derive(Debug)]
 struct Message {
-    count: Count,
+    count: WindowCount,
     /// The start of the text, for the summary line.
     text: String,
 }
 
 /// The number of lines written and suppressed in one window.
 #[derive(Debug)]
-struct Count {
+struct WindowCount {
     since: Instant,
     written: u32,
     left_out: u64,
 }
 
-impl Count {
+impl WindowCount {
     fn new(now: Instant) -> Self {
         Self {
             since: now,
@@ -64,20 +64,20 @@ impl Count {
         }
     }
 
-    fn is_over(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.since) >= EVERY
+    fn is_expired(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.since) >= WINDOW
     }
 
     /// Counts one line. Returns the number of lines suppressed before it, or `None` if it is
     /// suppressed too.
-    fn take(&mut self, now: Instant, most: u32) -> Option<u64> {
-        if self.is_over(now) {
+    fn admit(&mut self, now: Instant, limit: u32) -> Option<u64> {
+        if self.is_expired(now) {
             let left_out = std::mem::take(&mut self.left_out);
             *self = Self::new(now);
             self.written = 1;
             return Some(left_out);
         }
-        if self.written < most {
+        if self.written < limit {
             self.written += 1;
             return Some(0);
         }
@@ -88,63 +88,69 @@ impl Count {
 
 /// A message that was suppressed and has stopped repeating.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Ended {
+pub(super) struct Suppressed {
     pub text: String,
     pub left_out: u64,
 }
 
 impl Repeats {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Lately> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, RecentLines> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the number of similar events suppressed before `event`, or `None` if it is
     /// suppressed too.
-    fn judge(&self, event: &Event<'_>, now: Instant) -> Option<u64> {
+    fn check(&self, event: &Event<'_>, now: Instant) -> Option<u64> {
         let metadata = event.metadata();
-        let Some(most) = most_of(metadata) else {
+        let Some(limit) = repeat_limit(metadata) else {
             return Some(0);
         };
         let mut text = Text(String::new());
         event.record(&mut text);
-        let place = metadata.callsite();
-        let key = (place.clone(), fingerprint(&text.0));
-        let mut lately = self.lock();
-        let Lately { messages, places } = &mut *lately;
+        let callsite = metadata.callsite();
+        let key = (callsite.clone(), fingerprint(&text.0));
+        let mut recent = self.lock();
+        let RecentLines {
+            messages,
+            callsites,
+        } = &mut *recent;
         let known = messages.contains_key(&key);
-        if !known && messages.len() >= LOG_REPEATS_KEPT_MAX {
+        if !known && messages.len() >= LOG_REPEATS_TRACKED_MAX {
             // Evict expired messages. The call site limit still applies to untracked ones.
-            messages.retain(|_, message| !message.count.is_over(now));
+            messages.retain(|_, message| !message.count.is_expired(now));
         }
-        let said = if known || messages.len() < LOG_REPEATS_KEPT_MAX {
+        let suppressed_for_message = if known || messages.len() < LOG_REPEATS_TRACKED_MAX {
             let message = messages.entry(key).or_insert_with(|| Message {
-                count: Count::new(now),
-                text: text.beginning(),
+                count: WindowCount::new(now),
+                text: text.into_prefix(),
             });
-            message.count.take(now, most)?
+            message.count.admit(now, limit)?
         } else {
             0
         };
-        let place = places.entry(place).or_insert_with(|| Count::new(now));
-        let of_place = place.take(now, LOG_PLACE_LINES_PER_MINUTE)?;
-        Some(said + of_place)
+        let callsite = callsites
+            .entry(callsite)
+            .or_insert_with(|| WindowCount::new(now));
+        let suppressed_at_callsite = callsite.admit(now, LOG_CALLSITE_LINES_PER_MINUTE)?;
+        Some(suppressed_for_message + suppressed_at_callsite)
     }
 
     /// Removes the messages whose window has passed, and returns those with suppressed repeats.
-    pub(super) fn ended(&self, now: Instant) -> Vec<Ended> {
-        self.forget(|message| message.count.is_over(now))
+    pub(super) fn drain_expired(&self, now: Instant) -> Vec<Suppressed> {
+        self.drain_where(|message| message.count.is_expired(now))
     }
 
     /// Removes all messages, and returns those with suppressed repeats.
-    pub(super) fn all(&self) -> Vec<Ended> {
-        self.forget(|_| true)
+    pub(super) fn drain_all(&self) -> Vec<Suppressed> {
+        self.drain_where(|_| true)
     }
 
-    fn forget(&self, is_over: impl Fn(&Message) -> bool) -> Vec<Ended> {
-        let mut lately = self.lock();
-        let over = lately.messages.extract_if(|_, message| is_over(message));
-        over.filter(|(_, message)| message.count.left_out > 0)
-            .map(|(_, message)| Ended {
+    fn drain_where(&self, is_expired: impl Fn(&Message) -> bool) -> Vec<Suppressed> {
+        let mut recent = self.lock();
+        let expired = recent.messages.extract_if(|_, message| is_expired(message));
+        expired
+            .filter(|(_, message)| message.count.left_out > 0)
+            .map(|(_, message)| Suppressed {
                 text: message.text,
                 left_out: message.count.left_out,
             })
@@ -153,12 +159,14 @@ impl Repeats {
 }
 
 /// Returns how often the same text may be logged per window. `None` means no limit.
-fn most_of(metadata: &Metadata<'_>) -> Option<u32> {
+fn repeat_limit(metadata: &Metadata<'_>) -> Option<u32> {
     match *metadata.level() {
         _ if metadata.target() == module_path!() => None,
         Level::WARN | Level::ERROR => Some(1),
         // State changes such as sealed, unsealed, sealed are each worth logging.
-        Level::INFO if metadata.target().starts_with(OURS) => Some(LOG_NEWS_PER_MINUTE),
+        Level::INFO if metadata.target().starts_with(TENURE_TARGET_PREFIX) => {
+            Some(LOG_INFO_REPEATS_PER_MINUTE)
+        }
         Level::INFO => Some(1),
         Level::DEBUG | Level::TRACE => None,
     }
@@ -173,7 +181,7 @@ fn fingerprint(text: &str) -> u64 {
         before.hash(&mut hasher);
         let end = from.find(|c: char| !c.is_ascii_digit());
         let (digits, after) = from.split_at(end.unwrap_or(from.len()));
-        if digits.len() < DIGITS_OF_MEASURE {
+        if digits.len() < IGNORED_NUMBER_DIGITS_MIN {
             digits.hash(&mut hasher);
         }
         rest = after;
@@ -186,7 +194,7 @@ fn fingerprint(text: &str) -> u64 {
 struct Text(String);
 
 impl Text {
-    fn beginning(mut self) -> String {
+    fn into_prefix(mut self) -> String {
         let end = self.0.floor_char_boundary(LOG_REPEAT_TEXT_BYTES_MAX);
         self.0.truncate(end);
         self.0.shrink_to_fit();
@@ -206,13 +214,13 @@ impl Visit for Text {
 }
 
 /// Formats events with `inner`, and suppresses repeats.
-pub(super) struct Sparing<F> {
+pub(super) struct DedupFormatter<F> {
     pub inner: F,
     pub repeats: Repeats,
     pub json: bool,
 }
 
-impl<S, N, F> FormatEvent<S, N> for Sparing<F>
+impl<S, N, F> FormatEvent<S, N> for DedupFormatter<F>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -224,7 +232,7 @@ where
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let left_out = match self.repeats.judge(event, Instant::now()) {
+        let left_out = match self.repeats.check(event, Instant::now()) {
             // Produce no output. The writer skips empty lines.
             None => return Ok(()),
             Some(0) => return self.inner.format_event(context, writer, event),
@@ -242,8 +250,8 @@ where
 }
 
 /// Logs a summary for each suppressed message that has stopped repeating.
-pub(super) fn tell(ended: Vec<Ended>) {
-    for Ended { text, left_out } in ended {
+pub(super) fn log_suppressed(summaries: Vec<Suppressed>) {
+    for Suppressed { text, left_out } in summaries {
         tracing::warn!(left_out, text, "suppressed repeats of a log message");
     }
 }
@@ -253,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_the_same_but_for_measures() {
+    fn fingerprint_ignores_long_numbers() {
         let same = |a: &str, b: &str| fingerprint(a) == fingerprint(b);
         assert!(same(
             "to 10.0.0.1:45123: refused",
@@ -266,16 +274,16 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_has_its_lines_and_the_next_one_the_count() {
+    fn next_window_reports_the_suppressed_count() {
         let begin = Instant::now();
-        let mut count = Count::new(begin);
-        assert_eq!(count.take(begin, 2), Some(0));
-        assert_eq!(count.take(begin, 2), Some(0));
+        let mut count = WindowCount::new(begin);
+        assert_eq!(count.admit(begin, 2), Some(0));
+        assert_eq!(count.admit(begin, 2), Some(0));
         for _ in 0..7 {
-            assert_eq!(count.take(begin + EVERY / 2, 2), None);
+            assert_eq!(count.admit(begin + WINDOW / 2, 2), None);
         }
-        assert_eq!(count.take(begin + EVERY, 2), Some(7));
-        assert_eq!(count.take(begin + EVERY, 2), Some(0));
-        assert_eq!(count.take(begin + EVERY, 2), None);
+        assert_eq!(count.admit(begin + WINDOW, 2), Some(7));
+        assert_eq!(count.admit(begin + WINDOW, 2), Some(0));
+        assert_eq!(count.admit(begin + WINDOW, 2), None);
     }
 }

@@ -14,7 +14,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tenure_places::{Bounds, Claim, Network, Places, PreemptionSignal};
+use tenure_admission::{ClientNetwork, FairLimiter, PreemptionSignal, SlotClass, SlotLimits};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -55,8 +55,8 @@ pub fn serve_metrics(
 }
 
 async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: CancellationToken) {
-    let places = Places::new(Bounds::shared(METRICS_CONNECTIONS_MAX));
-    let bound = Duration::from_millis(METRICS_REQUEST_MS_MAX);
+    let limiter = FairLimiter::new(SlotLimits::with_total(METRICS_CONNECTIONS_MAX));
+    let time_limit = Duration::from_millis(METRICS_REQUEST_MS_MAX);
     loop {
         let accepted = tokio::select! {
             biased;
@@ -70,28 +70,29 @@ async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: Cancellat
         // A real scraper sends its request immediately, so the oldest connection is the one to
         // preempt.
         let signal = Arc::new(PreemptionSignal::default());
-        let from = Network::of(Some(from.ip()));
-        let Ok(place) = places.take_preemptible(from, Claim::Any, signal.clone()) else {
+        let from = ClientNetwork::from_address(Some(from.ip()));
+        let Ok(slot) = limiter.acquire_preemptible(from, SlotClass::Unrestricted, signal.clone())
+        else {
             continue;
         };
         let (metrics, stop) = (metrics.clone(), stop.clone());
         tokio::spawn(async move {
-            let answer = service_fn(|request: Request<Incoming>| {
+            let service = service_fn(|request: Request<Incoming>| {
                 let response = respond(&request, &metrics);
                 async move { Ok::<_, Infallible>(response) }
             });
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(bound)
+                .header_read_timeout(time_limit)
                 .keep_alive(false)
-                .serve_connection(TokioIo::new(stream), answer);
+                .serve_connection(TokioIo::new(stream), service);
             // Connection errors are ignored; the scraper reports its own failures.
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = signal.preempted() => {}
-                _ = tokio::time::timeout(bound, connection) => {}
+                _ = tokio::time::timeout(time_limit, connection) => {}
             }
-            drop(place);
+            drop(slot);
         });
     }
 }

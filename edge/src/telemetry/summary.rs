@@ -22,22 +22,22 @@ pub fn summary(text: &str) -> Value {
             kinds.extend(declared.split_once(' '));
             continue;
         }
-        let Some((name, labels, value)) = taken_apart(line) else {
+        let Some((name, labels, value)) = parse_sample(line) else {
             continue;
         };
-        let of = |end: &str, kind: &str| {
-            let name = name.strip_suffix(end)?;
+        let base_name = |suffix: &str, kind: &str| {
+            let name = name.strip_suffix(suffix)?;
             (kinds.get(name) == Some(&kind)).then_some(name)
         };
-        if let Some(name) = of("", "gauge") {
-            gauges.push(json!({ "Name": name, "Value": value, "Labels": labels_of(labels) }));
-        } else if let Some(name) = of("_total", "counter") {
+        if let Some(name) = base_name("", "gauge") {
+            gauges.push(json!({ "Name": name, "Value": value, "Labels": parse_labels(labels) }));
+        } else if let Some(name) = base_name("_total", "counter") {
             counters.push(json!({
-                "Name": name, "Count": value, "Sum": value, "Labels": labels_of(labels),
+                "Name": name, "Count": value, "Sum": value, "Labels": parse_labels(labels),
             }));
-        } else if let Some(name) = of("_count", "histogram") {
+        } else if let Some(name) = base_name("_count", "histogram") {
             samples.entry((name, labels)).or_default().count = value;
-        } else if let Some(name) = of("_sum", "histogram") {
+        } else if let Some(name) = base_name("_sum", "histogram") {
             samples.entry((name, labels)).or_default().sum = value;
         }
     }
@@ -46,7 +46,7 @@ pub fn summary(text: &str) -> Value {
         .map(|((name, labels), Sample { count, sum })| {
             let mean = if count > 0.0 { sum / count } else { 0.0 };
             json!({
-                "Name": name, "Count": count, "Sum": sum, "Mean": mean, "Labels": labels_of(labels),
+                "Name": name, "Count": count, "Sum": sum, "Mean": mean, "Labels": parse_labels(labels),
             })
         });
     json!({
@@ -58,20 +58,20 @@ pub fn summary(text: &str) -> Value {
 }
 
 /// Splits a sample line into its name, labels and value.
-fn taken_apart(line: &str) -> Option<(&str, &str, f64)> {
+fn parse_sample(line: &str) -> Option<(&str, &str, f64)> {
     if line.starts_with('#') {
         return None;
     }
-    let (named, value) = line.rsplit_once(' ')?;
-    let (name, labels) = match named.split_once('{') {
+    let (series, value) = line.rsplit_once(' ')?;
+    let (name, labels) = match series.split_once('{') {
         Some((name, labels)) => (name, labels.strip_suffix('}')?),
-        None => (named, ""),
+        None => (series, ""),
     };
     Some((name, labels, value.parse().ok()?))
 }
 
 /// Parses a label list. Tenure's label values come from fixed sets and contain no quotes or commas.
-fn labels_of(text: &str) -> Value {
+fn parse_labels(text: &str) -> Value {
     let pairs = text.split(',').filter_map(|pair| pair.split_once('='));
     let pairs = pairs.map(|(name, value)| (name.to_owned(), value.trim_matches('"').into()));
     Value::Object(pairs.collect::<Map<_, _>>())
@@ -82,11 +82,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_are_told_in_the_shape_of_vault() {
+    fn metrics_are_converted_to_vault_json() {
         let text = "# HELP a x.\n# TYPE a gauge\na 3\n# TYPE b counter\nb_total{m=\"/v1/{x...}\",c=\"OK\"} 2\n\
             # TYPE d_seconds histogram\n# UNIT d_seconds seconds\nd_seconds_sum{m=\"x\"} 1.5\n\
             d_seconds_count{m=\"x\"} 3\nd_seconds_bucket{le=\"1\",m=\"x\"} 3\n# EOF\n";
-        let wanted = json!({
+        let expected = json!({
             "Gauges": [{"Name": "a", "Value": 3.0, "Labels": {}}],
             "Points": [],
             "Counters": [{
@@ -97,6 +97,6 @@ mod tests {
                 "Name": "d_seconds", "Count": 3.0, "Sum": 1.5, "Mean": 0.5, "Labels": {"m": "x"},
             }],
         });
-        assert_eq!(summary(text), wanted);
+        assert_eq!(summary(text), expected);
     }
 }

@@ -33,7 +33,7 @@ const KIND_END: u8 = 3;
 pub enum FormatError {
     /// The file does not start with Tenure's preamble.
     #[error("not a Tenure snapshot; Vault and OpenBao snapshots cannot be restored")]
-    NotOne,
+    NotASnapshot,
     /// Written by a newer version.
     #[error(
         "the snapshot has cluster version {found}, this build supports up to {CLUSTER_VERSION}: \
@@ -45,7 +45,7 @@ pub enum FormatError {
     },
     /// The end frame is missing.
     #[error("the snapshot is truncated")]
-    CutOff,
+    Truncated,
     /// A checksum does not match.
     #[error("the snapshot is corrupt: checksum mismatch")]
     Checksum,
@@ -121,7 +121,7 @@ fn checksum(kind: u8, length: u32, payload: &[u8]) -> u32 {
 }
 
 /// A decoded frame.
-pub enum Part {
+pub enum BackupFrame {
     /// The header. It comes first and only once.
     Header(BackupHeader),
     /// Records, sorted by key across the whole file.
@@ -161,7 +161,7 @@ pub struct Decoder {
     last_key: Bytes,
     records: u64,
     bytes: u64,
-    ended: Option<Summary>,
+    summary: Option<Summary>,
 }
 
 impl Default for Decoder {
@@ -174,7 +174,7 @@ impl Default for Decoder {
             last_key: Bytes::new(),
             records: 0,
             bytes: 0,
-            ended: None,
+            summary: None,
         }
     }
 }
@@ -190,8 +190,8 @@ impl Decoder {
     ///
     /// # Errors
     /// See [`FormatError`]. The decoder cannot be used after an error.
-    pub fn part(&mut self) -> Result<Option<Part>, FormatError> {
-        if self.ended.is_some() && !self.buffer.is_empty() {
+    pub fn next_frame(&mut self) -> Result<Option<BackupFrame>, FormatError> {
+        if self.summary.is_some() && !self.buffer.is_empty() {
             return Err(FormatError::Malformed("data follows the end frame"));
         }
         if self.cluster_version == 0 && !self.preamble()? {
@@ -215,14 +215,14 @@ impl Decoder {
         let mut frame = self.buffer.split_to(FRAME_HEADER_BYTES + size).freeze();
         let whole = frame.clone();
         frame.advance(FRAME_HEADER_BYTES);
-        let part = match kind {
+        let decoded = match kind {
             KIND_HEADER => self.take_header(frame)?,
             KIND_RECORDS => self.take_records(frame)?,
             KIND_END => return self.take_end(frame).map(Some),
             _ => return Err(FormatError::Malformed("unknown frame type")),
         };
         self.digest.update(&whole);
-        Ok(Some(part))
+        Ok(Some(decoded))
     }
 
     /// Returns the file's summary after all input has been pushed.
@@ -230,17 +230,17 @@ impl Decoder {
     /// # Errors
     /// Fails if the file is truncated or has trailing data.
     pub fn finish(self) -> Result<Summary, FormatError> {
-        match self.ended {
+        match self.summary {
             Some(summary) if self.buffer.is_empty() => Ok(summary),
             Some(_) => Err(FormatError::Malformed("data follows the end frame")),
-            None => Err(FormatError::CutOff),
+            None => Err(FormatError::Truncated),
         }
     }
 
     fn preamble(&mut self) -> Result<bool, FormatError> {
         let seen = self.buffer.len().min(MAGIC.len());
         if !self.buffer.starts_with(&MAGIC[..seen]) {
-            return Err(FormatError::NotOne);
+            return Err(FormatError::NotASnapshot);
         }
         if self.buffer.len() < PREAMBLE_BYTES {
             return Ok(false);
@@ -250,13 +250,13 @@ impl Decoder {
         let mut version = &preamble[MAGIC.len()..];
         match version.get_u32() {
             found @ 1..=CLUSTER_VERSION => self.cluster_version = found,
-            0 => return Err(FormatError::NotOne),
+            0 => return Err(FormatError::NotASnapshot),
             found => return Err(FormatError::Newer { found }),
         }
         Ok(true)
     }
 
-    fn take_header(&mut self, payload: Bytes) -> Result<Part, FormatError> {
+    fn take_header(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         if self.header.is_some() {
             return Err(FormatError::Malformed("duplicate header"));
         }
@@ -266,10 +266,10 @@ impl Decoder {
             return Err(FormatError::Malformed("the revision is out of range"));
         }
         self.header = Some(header.clone());
-        Ok(Part::Header(header))
+        Ok(BackupFrame::Header(header))
     }
 
-    fn take_records(&mut self, payload: Bytes) -> Result<Part, FormatError> {
+    fn take_records(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         let header = self.header.as_ref();
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
         let BackupRecords { records } = decode("backup records", payload)?;
@@ -285,10 +285,10 @@ impl Decoder {
             self.last_key = record.key.clone();
         }
         self.records += records.len() as u64;
-        Ok(Part::Records(records))
+        Ok(BackupFrame::Records(records))
     }
 
-    fn take_end(&mut self, payload: Bytes) -> Result<Part, FormatError> {
+    fn take_end(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         let header = self.header.clone();
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
         let end: BackupEnd = decode("backup end frame", payload)?;
@@ -308,12 +308,12 @@ impl Decoder {
             bytes: self.bytes,
             sha256,
         };
-        self.ended = Some(summary.clone());
-        Ok(Part::End(summary))
+        self.summary = Some(summary.clone());
+        Ok(BackupFrame::End(summary))
     }
 }
 
 /// Returns whether `key` belongs in a backup.
-pub(crate) fn crosses(key: &[u8]) -> bool {
+pub(crate) fn is_backed_up(key: &[u8]) -> bool {
     key.first() == Some(&RECORDS_TAG)
 }

@@ -12,10 +12,10 @@ pub(crate) mod staging;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::format::crosses;
+pub(crate) use self::format::is_backed_up;
 #[cfg(test)]
-pub(crate) use self::save::save_within;
+pub(crate) use self::save::save_with_idle_timeout;
 pub use self::{
-    format::{Decoder, FormatError, Part, Summary},
+    format::{BackupFrame, Decoder, FormatError, Summary},
     save::{SaveError, save},
 };

@@ -23,7 +23,7 @@ pub enum SaveError {
     View(#[from] ViewError),
     /// The receiver was too slow, or the reading thread failed.
     #[error("the backup was interrupted")]
-    BrokenOff,
+    Interrupted,
 }
 
 type Frames = mpsc::Sender<Bytes>;
@@ -34,45 +34,45 @@ type Frames = mpsc::Sender<Bytes>;
 pub fn save<T: Send + 'static>(
     view: View,
     cluster_id: [u8; 16],
-    turn: T,
+    guard: T,
 ) -> impl Stream<Item = Result<Bytes, SaveError>> + Send + Unpin + use<T> {
-    save_within(
+    save_with_idle_timeout(
         Duration::from_millis(BACKUP_IDLE_MS),
         view,
         cluster_id,
-        turn,
+        guard,
     )
 }
 
 /// Like [`save`], with a custom idle timeout for the receiver.
-pub(crate) fn save_within<T: Send + 'static>(
+pub(crate) fn save_with_idle_timeout<T: Send + 'static>(
     idle: Duration,
     view: View,
     cluster_id: [u8; 16],
-    turn: T,
+    guard: T,
 ) -> impl Stream<Item = Result<Bytes, SaveError>> + Send + Unpin + use<T> {
     let (frames, queue) = mpsc::channel(BACKUP_FRAMES_QUEUED);
     let runtime = Handle::current();
     let sending = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        let _guard = guard;
         send_all(&view, cluster_id, idle, &frames, &runtime)
     });
     // Append the error after the frames instead of queuing it. A full queue would drop it, and the
     // stream would appear to end normally.
-    let ended = async move {
+    let trailing_error = async move {
         match sending.await {
             Ok(Ok(())) => None,
             Ok(Err(Stopped::Failed(error))) => Some(Err(error)),
-            Ok(Err(Stopped::Gone)) | Err(_) => Some(Err(SaveError::BrokenOff)),
+            Ok(Err(Stopped::ReceiverGone)) | Err(_) => Some(Err(SaveError::Interrupted)),
         }
     };
-    let ended = stream::once(Box::pin(ended)).filter_map(future::ready);
-    ReceiverStream::new(queue).map(Ok).chain(ended)
+    let trailing_error = stream::once(Box::pin(trailing_error)).filter_map(future::ready);
+    ReceiverStream::new(queue).map(Ok).chain(trailing_error)
 }
 
 enum Stopped {
     /// The receiver was dropped or timed out.
-    Gone,
+    ReceiverGone,
     Failed(SaveError),
 }
 
@@ -93,7 +93,7 @@ fn send_all(
         let sent = timeout(idle, frames.send(frame));
         match runtime.block_on(sent) {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Stopped::Gone),
+            Ok(Err(_)) | Err(_) => Err(Stopped::ReceiverGone),
         }
     };
     let header = BackupHeader {
@@ -105,7 +105,7 @@ fn send_all(
     let (mut encoder, first) = Encoder::begin(view.cluster_version(), &header);
     send(first)?;
     let (mut records, mut bytes) = (Vec::new(), 0);
-    view.each(&[RECORDS_TAG], &[RECORDS_TAG + 1], |key, record| {
+    view.for_each_record(&[RECORDS_TAG], &[RECORDS_TAG + 1], |key, record| {
         bytes += key.len() + record.value.len();
         records.push(BackupRecord {
             key,

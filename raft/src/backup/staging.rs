@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::format::{Decoder, FormatError, Part, Summary};
+use super::format::{BackupFrame, Decoder, FormatError, Summary};
 use crate::view::{View, ViewError};
 
 /// Key tag of staged chunks.
@@ -16,11 +16,11 @@ pub(crate) const RANGE: (&[u8], &[u8]) = (&[TAG], &[TAG + 1]);
 pub(crate) type RestoreId = [u8; 16];
 
 /// Returns the key of a chunk.
-pub(crate) fn key(restore: &RestoreId, piece: u64) -> Bytes {
+pub(crate) fn key(restore: &RestoreId, chunk: u64) -> Bytes {
     let mut key = Vec::with_capacity(1 + restore.len() + 8);
     key.push(TAG);
     key.extend_from_slice(restore);
-    key.extend_from_slice(&piece.to_be_bytes());
+    key.extend_from_slice(&chunk.to_be_bytes());
     key.into()
 }
 
@@ -43,18 +43,18 @@ pub(crate) enum StagedError {
 pub(crate) fn read<E: From<StagedError>>(
     view: &View,
     restore: &RestoreId,
-    pieces: u64,
-    mut take: impl FnMut(Part) -> Result<(), E>,
+    chunks: u64,
+    mut visit: impl FnMut(BackupFrame) -> Result<(), E>,
 ) -> Result<Summary, E> {
     let mut decoder = Decoder::default();
-    for piece in 0..pieces {
+    for chunk in 0..chunks {
         let record = view
-            .get_past_cache(&key(restore, piece))
+            .get_uncached(&key(restore, chunk))
             .map_err(StagedError::from)?;
-        let record = record.ok_or(StagedError::Missing(piece))?;
+        let record = record.ok_or(StagedError::Missing(chunk))?;
         decoder.push(&record.value);
-        while let Some(part) = decoder.part().map_err(StagedError::from)? {
-            take(part)?;
+        while let Some(frame) = decoder.next_frame().map_err(StagedError::from)? {
+            visit(frame)?;
         }
     }
     Ok(decoder.finish().map_err(StagedError::from)?)

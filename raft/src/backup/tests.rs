@@ -27,26 +27,26 @@ fn header() -> BackupHeader {
 }
 
 /// Returns the frames of a file with `count` records, `per_frame` in each frame.
-fn frames(count: u64, each: usize) -> Vec<Bytes> {
+fn frames(count: u64, per_frame: usize) -> Vec<Bytes> {
     let records: Vec<_> = (1..=count).map(record).collect();
     let (mut encoder, first) = Encoder::begin(1, &header());
     let mut frames = vec![first];
     frames.extend(
         records
-            .chunks(each)
+            .chunks(per_frame)
             .map(|some| encoder.records(some.to_vec())),
     );
     frames.push(encoder.end());
     frames
 }
 
-fn read(bytes: &[u8], cut: usize) -> Result<(Vec<BackupRecord>, Summary), FormatError> {
+fn read(bytes: &[u8], chunk_size: usize) -> Result<(Vec<BackupRecord>, Summary), FormatError> {
     let mut decoder = Decoder::default();
     let mut records = Vec::new();
-    for piece in bytes.chunks(cut) {
-        decoder.push(piece);
-        while let Some(part) = decoder.part()? {
-            if let Part::Records(some) = part {
+    for chunk in bytes.chunks(chunk_size) {
+        decoder.push(chunk);
+        while let Some(part) = decoder.next_frame()? {
+            if let BackupFrame::Records(some) = part {
                 records.extend(some);
             }
         }
@@ -56,7 +56,7 @@ fn read(bytes: &[u8], cut: usize) -> Result<(Vec<BackupRecord>, Summary), Format
 
 /// Released versions wrote exactly these bytes.
 #[test]
-fn the_bytes_are_frozen() {
+fn encoding_is_stable() {
     let (mut encoder, first) = Encoder::begin(1, &header());
     let records = encoder.records(vec![record(3)]);
     let file = [first, records, encoder.end()].concat();
@@ -68,11 +68,11 @@ const FROZEN: &str = "54454e555245424b000000010100000023e4ffdf290a10070707070707
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_however_it_is_cut(
-        count in 0u64..60, each in 1usize..9, cut in 1usize..400,
+    fn round_trip_with_any_chunk_size(
+        count in 0u64..60, per_frame in 1usize..9, chunk_size in 1usize..400,
     ) {
-        let file = frames(count, each).concat();
-        let (records, summary) = read(&file, cut).unwrap();
+        let file = frames(count, per_frame).concat();
+        let (records, summary) = read(&file, chunk_size).unwrap();
         prop_assert_eq!(records, (1..=count).map(record).collect::<Vec<_>>());
         prop_assert_eq!(summary.records, count);
         prop_assert_eq!(summary.bytes, file.len() as u64);
@@ -81,7 +81,7 @@ proptest! {
 }
 
 #[test]
-fn every_flipped_bit_is_found() {
+fn every_flipped_bit_is_detected() {
     let file = frames(9, 4).concat();
     for at in 0..file.len() {
         for bit in 0..8 {
@@ -93,12 +93,12 @@ fn every_flipped_bit_is_found() {
 }
 
 #[test]
-fn what_is_not_whole_is_refused() {
+fn incomplete_files_are_rejected() {
     let frames = frames(9, 2);
     let file = frames.concat();
     for length in 0..file.len() {
-        let refused = read(&file[..length], 50).unwrap_err();
-        assert_eq!(refused, FormatError::CutOff, "{length} bytes");
+        let error = read(&file[..length], 50).unwrap_err();
+        assert_eq!(error, FormatError::Truncated, "{length} bytes");
     }
     assert!(read(&[file.as_slice(), b"x"].concat(), 50).is_err());
     assert!(read(&[file.as_slice(), &file].concat(), 50).is_err());
@@ -122,7 +122,7 @@ fn what_is_not_whole_is_refused() {
 }
 
 #[test]
-fn other_files_and_newer_ones_are_told_apart() {
+fn foreign_and_newer_files_get_distinct_errors() {
     let file = frames(1, 1).concat();
     for other in [
         b"\x1f\x8b\x08 a gzip".as_slice(),
@@ -130,14 +130,14 @@ fn other_files_and_newer_ones_are_told_apart() {
         b"{}",
         b"TENUREBX",
     ] {
-        let refused = read(other, 3).unwrap_err();
-        let cut_off = file.starts_with(other);
-        let wanted = if cut_off {
-            FormatError::CutOff
+        let error = read(other, 3).unwrap_err();
+        let truncated = file.starts_with(other);
+        let expected = if truncated {
+            FormatError::Truncated
         } else {
-            FormatError::NotOne
+            FormatError::NotASnapshot
         };
-        assert_eq!(refused, wanted);
+        assert_eq!(error, expected);
     }
     let mut newer = file.clone();
     let found = CLUSTER_VERSION + 1;
@@ -145,12 +145,12 @@ fn other_files_and_newer_ones_are_told_apart() {
     assert_eq!(read(&newer, 9).unwrap_err(), FormatError::Newer { found });
     let mut none = file;
     none[11] = 0;
-    assert_eq!(read(&none, 9).unwrap_err(), FormatError::NotOne);
+    assert_eq!(read(&none, 9).unwrap_err(), FormatError::NotASnapshot);
 }
 
 /// Valid frames whose records could not come from a real state.
 #[test]
-fn records_out_of_order_or_out_of_place_are_refused() {
+fn invalid_records_are_rejected() {
     let other = |key: &'static [u8]| BackupRecord {
         key: Bytes::from_static(key),
         ..record(5)
@@ -172,8 +172,8 @@ fn records_out_of_order_or_out_of_place_are_refused() {
     ] {
         let (mut encoder, first) = Encoder::begin(1, &header());
         let frame = encoder.records(records);
-        let refused = read(&[first, frame, encoder.end()].concat(), 64);
-        assert!(matches!(refused, Err(FormatError::Malformed(_))));
+        let error = read(&[first, frame, encoder.end()].concat(), 64);
+        assert!(matches!(error, Err(FormatError::Malformed(_))));
     }
     // An oversized length is rejected before its payload arrives.
     let (_, first) = Encoder::begin(1, &header());

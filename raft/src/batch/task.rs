@@ -11,7 +11,9 @@ use tenure_proto::internal as wire;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{ENTRIES_IN_FLIGHT_MAX, Proposal, Proposed, Refusal, Reply, SubmitError, lock};
+use super::{
+    ENTRIES_IN_FLIGHT_MAX, Proposal, Rejection, Reply, SharedProposedCounts, SubmitError, lock,
+};
 use crate::{
     clock::ClusterClock,
     limits::{
@@ -28,7 +30,7 @@ pub(super) struct Task {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) leader: LeaderId,
     pub(super) clock: Arc<ClusterClock>,
-    pub(super) proposed: Proposed,
+    pub(super) proposed: SharedProposedCounts,
     pub(super) resolver: Resolver,
     pub(super) next_revision: Revision,
     /// Each future replies to its entry's submitters, then yields whether the entry was applied.
@@ -40,9 +42,9 @@ impl Task {
         mut self,
         mut proposals: mpsc::Receiver<Proposal>,
         stop: CancellationToken,
-        quiet: DropGuard,
+        quiesced: DropGuard,
     ) {
-        let mut held = None;
+        let mut deferred = None;
         loop {
             tokio::select! {
                 biased;
@@ -53,19 +55,19 @@ impl Task {
                         stop.cancel();
                     }
                 }
-                proposal = next(&mut held, &mut proposals),
+                proposal = next(&mut deferred, &mut proposals),
                     if self.in_flight.len() < ENTRIES_IN_FLIGHT_MAX =>
                 {
                     let Some(proposal) = proposal else { break };
-                    if !self.propose(proposal, &mut held, &mut proposals).await {
+                    if !self.propose(proposal, &mut deferred, &mut proposals).await {
                         stop.cancel();
                     }
                 }
             }
         }
-        drop(quiet);
+        drop(quiesced);
         proposals.close();
-        while let Some(proposal) = next(&mut held, &mut proposals).await {
+        while let Some(proposal) = next(&mut deferred, &mut proposals).await {
             let _ = proposal.reply.send(Err(SubmitError::NotActive.into()));
         }
         while self.in_flight.next().await.is_some() {}
@@ -76,7 +78,7 @@ impl Task {
     async fn propose(
         &mut self,
         first: Proposal,
-        held: &mut Option<Proposal>,
+        deferred: &mut Option<Proposal>,
         proposals: &mut mpsc::Receiver<Proposal>,
     ) -> bool {
         let mut batch = Batch::default();
@@ -87,7 +89,7 @@ impl Task {
             && let Ok(next) = proposals.try_recv()
         {
             if next.swap_in.is_some() && !batch.transactions.is_empty() {
-                *held = Some(next);
+                *deferred = Some(next);
                 break;
             }
             self.admit(next, &mut batch);
@@ -113,12 +115,12 @@ impl Task {
                 self.in_flight.push(Box::pin(async move {
                     let applied = outcome.await;
                     for (reply, revision) in replies {
-                        let answer = if applied {
+                        let result = if applied {
                             Ok(revision)
                         } else {
                             Err(SubmitError::MaybeApplied.into())
                         };
-                        let _ = reply.send(answer);
+                        let _ = reply.send(result);
                     }
                     applied
                 }));
@@ -149,11 +151,11 @@ impl Task {
             return;
         }
         let staged = swap_in.as_ref().map(|swap_in| &swap_in.staged);
-        let staged = staged.and_then(|(at, pieces)| self.resolver.changed(*at, pieces));
+        let staged = staged.and_then(|(at, chunks)| self.resolver.changed(*at, chunks));
         let read = self.resolver.changed(txn.read_revision, &txn.reads);
         if let Some(changed) = read.max(staged) {
             let staged = staged.is_some();
-            let _ = reply.send(Err(Refusal::Conflict { changed, staged }));
+            let _ = reply.send(Err(Rejection::Conflict { changed, staged }));
             return;
         }
         if let Some(swap_in) = swap_in {
@@ -199,10 +201,10 @@ pub(super) struct Batch {
 
 /// Returns the deferred proposal, or else the next queued one.
 async fn next(
-    held: &mut Option<Proposal>,
+    deferred: &mut Option<Proposal>,
     proposals: &mut mpsc::Receiver<Proposal>,
 ) -> Option<Proposal> {
-    match held.take() {
+    match deferred.take() {
         Some(proposal) => Some(proposal),
         None => proposals.recv().await,
     }

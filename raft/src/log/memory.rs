@@ -13,13 +13,13 @@ use crate::{
     types::{Entry, LogId, Vote},
 };
 
-struct Recent {
+struct CachedEntry {
     entry: Entry,
     bytes: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Memory {
+pub(super) struct LogCache {
     pub vote: Option<Vote>,
     /// When this process last made a vote durable, and how long that took.
     pub vote_sync: Option<(Instant, Duration)>,
@@ -32,11 +32,11 @@ pub(super) struct Memory {
     /// Index of the first stored entry, or one past `last` if the log is empty.
     first: u64,
     /// The newest entries, contiguous up to `last`.
-    recent: VecDeque<Recent>,
+    recent: VecDeque<CachedEntry>,
     recent_bytes: usize,
 }
 
-impl Memory {
+impl LogCache {
     /// `newest` and `first` describe the entries on disk after the purge point.
     pub fn new(
         vote: Option<Vote>,
@@ -84,9 +84,9 @@ impl Memory {
             .skip(skip)
             .take(count)
             .enumerate()
-            .take_while(|(place, recent)| {
+            .take_while(|(position, recent)| {
                 bytes += recent.bytes;
-                *place == 0 || bytes <= bytes_max
+                *position == 0 || bytes <= bytes_max
             })
             .map(|(_, recent)| recent.entry.clone())
             .collect()
@@ -100,7 +100,7 @@ impl Memory {
         self.last = Some(entry.log_id);
         self.sizes.add(entry.log_id.index(), bytes as u64);
         self.recent_bytes += bytes;
-        self.recent.push_back(Recent { entry, bytes });
+        self.recent.push_back(CachedEntry { entry, bytes });
         while self.recent_bytes > LOG_CACHE_BYTES_MAX && self.recent.len() > 1 {
             self.drop_oldest();
         }

@@ -30,7 +30,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use rocksdb::{DB, WriteBatch};
 use tokio::sync::oneshot;
 
-use self::{memory::Memory, sync::Job};
+use self::{memory::LogCache, sync::Job};
 pub use self::{open::LogError, reader::LogReader};
 use crate::{
     codec, rocks,
@@ -59,7 +59,7 @@ mod keys {
     }
 
     /// Returns the index in an entry key, or `None` for any other key.
-    pub fn index_of(key: &[u8]) -> Option<u64> {
+    pub fn parse_index(key: &[u8]) -> Option<u64> {
         let index = key.strip_prefix(&[ENTRY])?;
         Some(u64::from_be_bytes(index.try_into().ok()?))
     }
@@ -68,10 +68,10 @@ mod keys {
 /// State shared by the handles and the sync thread.
 struct Inner {
     db: DB,
-    memory: Mutex<Memory>,
+    memory: Mutex<LogCache>,
     /// Bytes appended since the last [`LogStore::reset_bytes`].
     bytes: AtomicU64,
-    watch: sync::Watch,
+    watch: sync::SyncTimer,
 }
 
 impl Inner {
@@ -98,7 +98,7 @@ impl Inner {
         Ok(Some(beyond_end))
     }
 
-    fn memory(&self) -> MutexGuard<'_, Memory> {
+    fn memory(&self) -> MutexGuard<'_, LogCache> {
         // Code that holds this lock cannot panic midway, so poisoning can be ignored.
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -213,11 +213,11 @@ impl LogStore {
         &self,
         job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Job,
     ) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
+        let (done, response) = oneshot::channel();
         if self.sync.jobs.send(job(done)).is_err() {
             return Err(closed());
         }
-        answer.await.unwrap_or_else(|_| Err(closed()))
+        response.await.unwrap_or_else(|_| Err(closed()))
     }
 
     /// Writes entries to RocksDB, without an fsync, and makes them readable. Returns the last log
@@ -308,7 +308,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             last,
             done: callback,
         }) {
-            job.refuse(closed);
+            job.reject(closed);
         }
         Ok(())
     }

@@ -13,8 +13,8 @@ use thiserror::Error;
 
 use super::{
     Inner, LogStore, SyncHandle, keys,
-    memory::Memory,
-    sync::{SyncThread, Watch},
+    memory::LogCache,
+    sync::{SyncThread, SyncTimer},
 };
 use crate::{
     codec::{self, CodecError},
@@ -96,7 +96,7 @@ impl LogStore {
         files::sync_dir(&log_path)?;
         check_or_write_format(&db, &marker)?;
         let mut memory = load(&db)?;
-        compare(&db, &memory, marker.mark())?;
+        check_against_marker(&db, &memory, marker.mark())?;
 
         let stored = [
             "rocksdb.estimate-live-data-size",
@@ -114,7 +114,7 @@ impl LogStore {
             db,
             memory: Mutex::new(memory),
             bytes: AtomicU64::new(bytes),
-            watch: Watch::default(),
+            watch: SyncTimer::default(),
         });
         let (jobs, queue) = mpsc::channel();
         let worker = SyncThread::new(Arc::clone(&inner), marker, queue);
@@ -144,7 +144,7 @@ fn check_or_write_format(db: &DB, marker: &Marker) -> Result<(), LogError> {
             codec::check_format("log", u32::from_be_bytes(found))?;
         }
         None => {
-            compare(db, &Memory::default(), marker.mark())?;
+            check_against_marker(db, &LogCache::default(), marker.mark())?;
             db.put(keys::FORMAT, FORMAT.to_be_bytes())?;
             db.flush_wal(true)?;
         }
@@ -153,7 +153,7 @@ fn check_or_write_format(db: &DB, marker: &Marker) -> Result<(), LogError> {
 }
 
 /// Loads the in-memory state from the database.
-fn load(db: &DB) -> Result<Memory, LogError> {
+fn load(db: &DB) -> Result<LogCache, LogError> {
     let log_id = |key| -> Result<Option<LogId>, LogError> {
         let Some(bytes) = db.get(key)? else {
             return Ok(None);
@@ -173,9 +173,9 @@ fn load(db: &DB) -> Result<Memory, LogError> {
     entries.seek_for_prev(keys::ENTRIES_END);
     let newest = entry_at(&entries)?.map(|entry| entry.log_id);
     entries.seek(keys::entry(purged.map_or(0, |purged| purged.index() + 1)));
-    let first = entries.key().and_then(keys::index_of);
+    let first = entries.key().and_then(keys::parse_index);
     entries.status()?;
-    Ok(Memory::new(
+    Ok(LogCache::new(
         vote,
         log_id(keys::COMMITTED)?,
         purged,
@@ -188,7 +188,7 @@ fn load(db: &DB) -> Result<Memory, LogError> {
 fn entry_at(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, LogError> {
     entries.status()?;
     match entries.item() {
-        Some((key, value)) if keys::index_of(key).is_some() => Ok(Some(codec::decode_entry(
+        Some((key, value)) if keys::parse_index(key).is_some() => Ok(Some(codec::decode_entry(
             bytes::Bytes::copy_from_slice(value),
         )?)),
         _ => Ok(None),
@@ -196,7 +196,7 @@ fn entry_at(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, LogEr
 }
 
 /// Rejects a log that is behind its marker.
-fn compare(db: &DB, memory: &Memory, mark: Mark) -> Result<(), LogError> {
+fn check_against_marker(db: &DB, memory: &LogCache, mark: Mark) -> Result<(), LogError> {
     if let Some(marked) = mark.last {
         let found = memory.last.map(|last| last.index());
         if found.is_none_or(|found| found < marked.index()) {

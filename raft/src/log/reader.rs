@@ -58,17 +58,17 @@ impl LogReader {
     }
 
     /// Streams a range in size-limited chunks, holding one at a time.
-    fn pieces(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Vec<Entry>>> + use<> {
+    fn chunks(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Vec<Entry>>> + use<> {
         let range = self.inner.memory().clamp(range);
         stream::try_unfold((self.clone(), range), |(reader, range)| async move {
             if range.is_empty() {
                 return Ok(None);
             }
-            let piece = reader.read(range.clone(), APPEND_BYTES_MAX).await?;
-            match piece.last() {
+            let chunk = reader.read(range.clone(), APPEND_BYTES_MAX).await?;
+            match chunk.last() {
                 Some(last) => {
                     let rest = last.log_id.index() + 1..range.end;
-                    Ok(Some((piece, (reader, rest))))
+                    Ok(Some((chunk, (reader, rest))))
                 }
                 // The range was purged or truncated while streaming.
                 None => Ok(None),
@@ -100,8 +100,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        self.pieces(to_range(&range))
-            .map_ok(|piece| stream::iter(piece.into_iter().map(Ok)))
+        self.chunks(to_range(&range))
+            .map_ok(|chunk| stream::iter(chunk.into_iter().map(Ok)))
             .try_flatten()
             .boxed()
     }
@@ -124,20 +124,20 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let first = stream::iter(check().err().map(Err));
         // Nothing is truncated under one leader, so a chunk is valid if the leader is unchanged
         // after reading it.
-        let pieces = self
-            .pieces(to_range(&range))
+        let chunks = self
+            .chunks(to_range(&range))
             .map_err(LeaderBoundedStreamError::from)
-            .map(move |piece| check().and(piece))
-            .map_ok(|piece| stream::iter(piece.into_iter().map(Ok)))
+            .map(move |chunk| check().and(chunk))
+            .map_ok(|chunk| stream::iter(chunk.into_iter().map(Ok)))
             .try_flatten();
         let mut ended = false;
         first
-            .chain(pieces)
+            .chain(chunks)
             .take_while(move |item| {
                 // The first error is the last item.
-                let go_on = !ended;
+                let proceed = !ended;
                 ended |= item.is_err();
-                std::future::ready(go_on)
+                std::future::ready(proceed)
             })
             .boxed()
     }
@@ -189,7 +189,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
             on_disk.status().map_err(io::Error::other)?;
             return Err(hole(expected));
         };
-        if keys::index_of(key) != Some(expected) {
+        if keys::parse_index(key) != Some(expected) {
             return Err(hole(expected));
         }
         bytes += value.len();

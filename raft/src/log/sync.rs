@@ -51,14 +51,14 @@ pub(super) enum Job {
 
 impl Job {
     /// Fails the job without running it.
-    pub fn refuse(self, error: impl Fn() -> io::Error) {
+    pub fn reject(self, error: impl Fn() -> io::Error) {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(error())),
             Self::Vote { done, .. }
             | Self::Truncate { done, .. }
             | Self::Purge { done, .. }
             | Self::MarkReverted { done, .. } => {
-                answer(done, Err(error()));
+                reply(done, Err(error()));
             }
             Self::Stop => {}
         }
@@ -67,9 +67,9 @@ impl Job {
 
 /// Tracks when the current fsync started.
 #[derive(Default)]
-pub(super) struct Watch(Mutex<Option<Instant>>);
+pub(super) struct SyncTimer(Mutex<Option<Instant>>);
 
-impl Watch {
+impl SyncTimer {
     pub fn pending_for(&self) -> Duration {
         self.0
             .lock()
@@ -116,7 +116,7 @@ impl SyncThread {
             match other {
                 None => {}
                 Some(Job::Stop) => return,
-                Some(job) => self.reshape(job),
+                Some(job) => self.run_exclusive(job),
             }
         }
     }
@@ -151,10 +151,10 @@ impl SyncThread {
         }
         let result = self.guarded(|thread| thread.make_durable(&round));
         for done in round.appends {
-            done.io_completed(copy(&result));
+            done.io_completed(clone_result(&result));
         }
         for done in round.votes {
-            answer(done, copy(&result));
+            reply(done, clone_result(&result));
         }
     }
 
@@ -208,11 +208,11 @@ impl SyncThread {
         result
     }
 
-    fn reshape(&mut self, job: Job) {
+    fn run_exclusive(&mut self, job: Job) {
         match job {
             Job::Truncate { keep, done } => {
                 let result = self.guarded(|thread| thread.truncate(keep));
-                answer(done, result);
+                reply(done, result);
             }
             Job::Purge {
                 upto,
@@ -220,7 +220,7 @@ impl SyncThread {
                 done,
             } => {
                 let result = self.guarded(|thread| thread.purge(upto, beyond_end));
-                answer(done, result);
+                reply(done, result);
             }
             Job::MarkReverted { acknowledged, done } => {
                 let mark = Mark {
@@ -229,9 +229,9 @@ impl SyncThread {
                 };
                 let result = self.guarded(|thread| thread.sync(mark));
                 self.failed = Some("the log has lost acknowledged entries".to_owned());
-                answer(done, result);
+                reply(done, result);
             }
-            other => other.refuse(super::closed),
+            other => other.reject(super::closed),
         }
     }
 
@@ -298,14 +298,14 @@ impl SyncThread {
     }
 }
 
-fn copy(result: &io::Result<()>) -> io::Result<()> {
+fn clone_result(result: &io::Result<()>) -> io::Result<()> {
     match result {
         Ok(()) => Ok(()),
         Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
     }
 }
 
-fn answer(done: Done, result: io::Result<()>) {
+fn reply(done: Done, result: io::Result<()>) {
     // The waiter may have been dropped.
     let _ = done.send(result);
 }

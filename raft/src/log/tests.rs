@@ -112,7 +112,7 @@ async fn everything_survives_a_reopen() {
 }
 
 #[tokio::test]
-async fn the_marker_follows_what_is_durable() {
+async fn marker_tracks_durable_state() {
     let dir = TempDir::new().unwrap();
     let mut log = open(dir.path());
     for index in 0..5 {
@@ -138,7 +138,7 @@ async fn the_marker_follows_what_is_durable() {
 }
 
 #[tokio::test]
-async fn a_log_that_lost_entries_is_refused() {
+async fn log_that_lost_entries_is_rejected() {
     let dir = TempDir::new().unwrap();
     let (log_dir, older) = (dir.path().join(LOG_DIR), dir.path().join("older"));
     let mut log = open(dir.path());
@@ -168,7 +168,7 @@ async fn a_log_that_lost_entries_is_refused() {
 }
 
 #[tokio::test]
-async fn a_log_that_lost_its_vote_is_refused() {
+async fn log_that_lost_its_vote_is_rejected() {
     let dir = TempDir::new().unwrap();
     let (log_dir, older) = (dir.path().join(LOG_DIR), dir.path().join("older"));
     let mut log = open(dir.path());
@@ -186,7 +186,7 @@ async fn a_log_that_lost_its_vote_is_refused() {
 }
 
 #[tokio::test]
-async fn a_torn_tail_is_cut_and_a_damaged_synced_part_is_refused() {
+async fn torn_tail_is_truncated_and_synced_damage_is_rejected() {
     let dir = TempDir::new().unwrap();
     let mut log = open(dir.path());
     append(&mut log, 1, 0..10).await;
@@ -220,7 +220,7 @@ async fn a_torn_tail_is_cut_and_a_damaged_synced_part_is_refused() {
 }
 
 #[tokio::test]
-async fn a_missing_marker_and_a_newer_format_are_refused() {
+async fn missing_marker_and_newer_format_are_rejected() {
     let dir = TempDir::new().unwrap();
     let mut log = open(dir.path());
     append(&mut log, 1, 0..2).await;
@@ -241,7 +241,7 @@ async fn a_missing_marker_and_a_newer_format_are_refused() {
 }
 
 #[tokio::test]
-async fn entries_behind_the_cache_are_read_from_disk_in_bounded_pieces() {
+async fn uncached_entries_are_read_in_bounded_chunks() {
     const ENTRY_BYTES: usize = 1 << 20;
     let count = (2 * LOG_CACHE_BYTES_MAX / ENTRY_BYTES) as u64;
     let dir = TempDir::new().unwrap();
@@ -270,7 +270,7 @@ async fn entries_behind_the_cache_are_read_from_disk_in_bounded_pieces() {
 }
 
 #[tokio::test]
-async fn holes_are_refused_and_reported() {
+async fn holes_are_rejected_and_reported() {
     let dir = TempDir::new().unwrap();
     let mut log = open(dir.path());
     append(&mut log, 1, 0..3).await;
@@ -283,7 +283,7 @@ async fn holes_are_refused_and_reported() {
 }
 
 #[tokio::test]
-async fn a_closed_log_answers_with_errors() {
+async fn closed_log_returns_errors() {
     let dir = TempDir::new().unwrap();
     let mut log = open(dir.path());
     append(&mut log, 1, 0..1).await;

@@ -31,14 +31,14 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
-type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// Opens the append stream. The returned stream yields one response per request, in order.
 pub(super) async fn stream_append<'s, S>(
     network: &'s mut Network,
     input: S,
     option: RPCOption,
-) -> Result<BoxStream<'s, Answer>, RPCError<TypeConfig>>
+) -> Result<BoxStream<'s, AppendResult>, RPCError<TypeConfig>>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
@@ -64,28 +64,28 @@ where
     let (sent, watch_sent) = watch::channel(0);
     let source = Arc::new(Mutex::new(Some(Source { input, sent })));
     // From here on, the input is dropped with the response stream or when this call fails.
-    let lease = SourceLease(source.clone());
+    let guard = SourceGuard(source.clone());
     let mut request = Request::new(Feed(source));
     if is_heartbeat {
         let yes = MetadataValue::from_static("yes");
         request.metadata_mut().insert(HEARTBEAT_HEADER, yes);
     }
     let opening = client.append(request);
-    let answers = match tokio::time::timeout(stall, opening).await {
+    let responses = match tokio::time::timeout(stall, opening).await {
         Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return Err(network.failed(RPCTypes::AppendEntries, stall, &status)),
+        Ok(Err(status)) => return Err(network.rpc_error(RPCTypes::AppendEntries, stall, &status)),
         Err(_) => return Err(network.timed_out(RPCTypes::AppendEntries, stall).into()),
     };
     let session = Session {
         network,
         vote,
-        answers,
+        responses,
         sent: watch_sent,
-        answered: 0,
+        received: 0,
         stall,
-        _lease: lease,
+        _guard: guard,
     };
-    let answers = stream::unfold(Some(session), |session| async {
+    let responses = stream::unfold(Some(session), |session| async {
         let mut session = session?;
         match session.next().await {
             // A rejected request ends the session, like an error.
@@ -94,7 +94,7 @@ where
             None => None,
         }
     });
-    Ok(answers.boxed())
+    Ok(responses.boxed())
 }
 
 /// openraft's request stream, and the number of requests passed to the transport.
@@ -139,9 +139,9 @@ where
 }
 
 /// Held by the response stream. Drops the shared request stream when it is dropped.
-struct SourceLease<S>(Shared<S>);
+struct SourceGuard<S>(Shared<S>);
 
-impl<S> Drop for SourceLease<S> {
+impl<S> Drop for SourceGuard<S> {
     fn drop(&mut self) {
         let source = lock(&self.0).take();
         drop(source);
@@ -151,20 +151,20 @@ impl<S> Drop for SourceLease<S> {
 struct Session<'s, S> {
     network: &'s Network,
     vote: Vote,
-    answers: Streaming<internal::AppendResponse>,
+    responses: Streaming<internal::AppendResponse>,
     sent: watch::Receiver<u64>,
-    answered: u64,
+    received: u64,
     stall: Duration,
-    _lease: SourceLease<S>,
+    _guard: SourceGuard<S>,
 }
 
 impl<S> Session<'_, S> {
     /// Returns the next response. While one is outstanding, it or more received bytes must be
     /// reported within the stall limit. An idle stream has no timeout.
-    async fn next(&mut self) -> Option<Answer> {
+    async fn next(&mut self) -> Option<AppendResult> {
         loop {
-            if *self.sent.borrow_and_update() > self.answered {
-                let message = tokio::time::timeout(self.stall, self.answers.message()).await;
+            if *self.sent.borrow_and_update() > self.received {
+                let message = tokio::time::timeout(self.stall, self.responses.message()).await;
                 return match message {
                     Ok(message) => self.receive(message),
                     Err(_) if self.is_transferring() => continue,
@@ -177,11 +177,11 @@ impl<S> Session<'_, S> {
             tokio::select! {
                 // Prefer a response over a change of the sent count.
                 biased;
-                message = self.answers.message() => return self.receive(message),
+                message = self.responses.message() => return self.receive(message),
                 changed = self.sent.changed() => {
                     if changed.is_err() {
                         // Every request has its response, so the peer now closes the stream.
-                        let message = tokio::time::timeout(self.stall, self.answers.message());
+                        let message = tokio::time::timeout(self.stall, self.responses.message());
                         return match message.await {
                             Ok(message) => self.receive(message),
                             Err(_) => None,
@@ -200,7 +200,7 @@ impl<S> Session<'_, S> {
 
     /// Records a response before openraft sees it, and turns it into an error if the follower has
     /// lost entries or holds back a purge for too long.
-    fn check(&self, response: &internal::AppendResponse) -> Answer {
+    fn check(&self, response: &internal::AppendResponse) -> AppendResult {
         let (progress, target) = (self.network.peers.progress(), self.network.target);
         let result = wire::append_response_from_proto(response).map_err(|e| malformed(&e))?;
         progress.report(target, response.follower);
@@ -224,22 +224,22 @@ impl<S> Session<'_, S> {
     fn receive(
         &mut self,
         message: Result<Option<internal::AppendResponse>, Status>,
-    ) -> Option<Answer> {
+    ) -> Option<AppendResult> {
         match message {
-            Ok(Some(answer)) => {
-                self.answered += 1;
-                Some(self.check(&answer))
+            Ok(Some(response)) => {
+                self.received += 1;
+                Some(self.check(&response))
             }
-            Ok(None) if *self.sent.borrow() > self.answered => {
+            Ok(None) if *self.sent.borrow() > self.received => {
                 let status = Status::unavailable("the peer closed the stream before responding");
-                Some(Err(self.network.failed(
+                Some(Err(self.network.rpc_error(
                     RPCTypes::AppendEntries,
                     self.stall,
                     &status,
                 )))
             }
             Ok(None) => None,
-            Err(status) => Some(Err(self.network.failed(
+            Err(status) => Some(Err(self.network.rpc_error(
                 RPCTypes::AppendEntries,
                 self.stall,
                 &status,

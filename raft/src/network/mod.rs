@@ -104,7 +104,7 @@ impl Network {
         request.set_timeout(limit);
         match tokio::time::timeout(limit, call(client, request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(self.failed(action, limit, &status)),
+            Ok(Err(status)) => Err(self.rpc_error(action, limit, &status)),
             Err(_) => Err(self.timed_out(action, limit).into()),
         }
     }
@@ -120,7 +120,12 @@ impl Network {
 
     /// Maps a gRPC status to an openraft error. openraft retries a network error immediately, and
     /// an unreachable node after a backoff.
-    fn failed(&self, action: RPCTypes, limit: Duration, status: &Status) -> RPCError<TypeConfig> {
+    fn rpc_error(
+        &self,
+        action: RPCTypes,
+        limit: Duration,
+        status: &Status,
+    ) -> RPCError<TypeConfig> {
         match status.code() {
             Code::DeadlineExceeded => self.timed_out(action, limit).into(),
             Code::Cancelled | Code::Aborted => NetworkError::new(status).into(),

@@ -57,9 +57,9 @@ pub(super) async fn send(
             Box::pin(async move { client.install_snapshot(chunks).await });
         pin_mut!(cancel);
         tokio::select! {
-            closed = &mut cancel => Err(Outcome::Closed(closed)),
-            answer = &mut call => answer.map_err(|status| Outcome::Failed(Box::new(status))),
-            limit = stalled(watch_progress) => Err(Outcome::Stalled(limit)),
+            closed = &mut cancel => Err(SendFailure::Closed(closed)),
+            response = &mut call => response.map_err(|status| SendFailure::Failed(Box::new(status))),
+            limit = stalled(watch_progress) => Err(SendFailure::Stalled(limit)),
         }
     };
     // A local read error ends the stream early. Report it instead of the target's resulting error.
@@ -74,30 +74,30 @@ pub(super) async fn send(
         )
         .into());
     }
-    conclude(network, outcome)
+    to_raft_result(network, outcome)
 }
 
-enum Outcome {
+enum SendFailure {
     Closed(ReplicationClosed),
     Failed(Box<Status>),
     Stalled(Duration),
 }
 
-fn conclude(
+fn to_raft_result(
     network: &Network,
-    outcome: Result<Response<internal::SnapshotResponse>, Outcome>,
+    outcome: Result<Response<internal::SnapshotResponse>, SendFailure>,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     match outcome {
         Ok(response) => wire::snapshot_response_from_proto(&response.into_inner())
             .map_err(|e| malformed(&e).into()),
-        Err(Outcome::Closed(closed)) => Err(closed.into()),
-        Err(Outcome::Failed(status)) => {
+        Err(SendFailure::Closed(closed)) => Err(closed.into()),
+        Err(SendFailure::Failed(status)) => {
             let limit = Duration::from_millis(SNAPSHOT_IDLE_MS);
             Err(network
-                .failed(RPCTypes::InstallSnapshot, limit, &status)
+                .rpc_error(RPCTypes::InstallSnapshot, limit, &status)
                 .into())
         }
-        Err(Outcome::Stalled(limit)) => {
+        Err(SendFailure::Stalled(limit)) => {
             Err(network.timed_out(RPCTypes::InstallSnapshot, limit).into())
         }
     }

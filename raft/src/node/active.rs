@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{Core, Node};
 use crate::{
-    batch::{Refusal, Sequencer, SubmitError, propose},
+    batch::{Rejection, Sequencer, SubmitError, propose},
     limits::FORMAT,
     txn::Txn,
     types::{LeaderId, NodeId, Revision},
@@ -66,14 +66,14 @@ impl Node {
             // Once the old sequencer has quiesced, all its entries precede the opening entry.
             // Waiting for the opening entry then covers them too.
             last.abandon();
-            tokio::time::timeout(OPENING_WAIT, last.quiet())
+            tokio::time::timeout(OPENING_WAIT, last.quiesced())
                 .await
                 .map_err(|_| ActivateError::NotCommitted)?;
         }
         // After a restart the other clocks may be unknown. Fetch them first, so that tokens and
         // leases that expired during the downtime are never briefly valid.
         if !self.correct_clock(core) {
-            self.ask_peers(core).await;
+            self.refresh_peer_samples(core).await;
         }
         if !core.clock.is_known() {
             // The newest entry records cluster time's offset from the wall clocks.
@@ -151,14 +151,14 @@ impl Node {
             && core
                 .leadership()
                 .is_some_and(|leader| leader.term == active.term)
-            && core.heard_by_quorum(self.shared.config.timing.lease() * 2)
+            && core.quorum_acked_within(self.shared.config.timing.lease() * 2)
     }
 
     /// Resolves when the current activation ends, or immediately if there is none.
     pub async fn inactive(&self) {
         let active = self.shared.active.load_full();
         if let Some(active) = active {
-            active.sequencer.ended().await;
+            active.sequencer.stopped().await;
         }
     }
 
@@ -186,10 +186,10 @@ impl Node {
         };
         match outcome {
             Ok(revision) => Ok(revision),
-            Err(Refusal::Other(error)) => Err(error),
-            Err(Refusal::Conflict { changed, .. }) => {
-                Err(self.conflicted(core, &active, changed, deadline).await)
-            }
+            Err(Rejection::Other(error)) => Err(error),
+            Err(Rejection::Conflict { changed, .. }) => Err(self
+                .wait_for_conflicting_write(core, &active, changed, deadline)
+                .await),
         }
     }
 
@@ -204,7 +204,7 @@ impl Node {
 
     /// Waits until the conflicting write is applied, and returns the error for the submitter. Gives
     /// up if the leader loses its quorum, because the write would never be applied.
-    pub(super) async fn conflicted(
+    pub(super) async fn wait_for_conflicting_write(
         &self,
         core: &Core,
         active: &Active,
@@ -235,7 +235,7 @@ impl Core {
 
     /// Returns whether a quorum has acknowledged this leader within `age`. A single voter is its
     /// own quorum and gets no acknowledgements.
-    pub(super) fn heard_by_quorum(&self, age: Duration) -> bool {
+    pub(super) fn quorum_acked_within(&self, age: Duration) -> bool {
         if self.is_single_voter() {
             return true;
         }

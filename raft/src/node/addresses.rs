@@ -12,25 +12,25 @@ use tokio::time::sleep;
 use super::{Core, Node};
 use crate::{
     limits::PEER_SEARCH_INTERVAL_MS,
-    peers::is_word,
+    peers::is_valid_name_or_address,
     types::{Member, Membership, NodeId},
 };
 
 impl Node {
     /// Searches the configured addresses while any member is unreachable.
-    pub(super) async fn look_for_members(self) {
+    pub(super) async fn search_for_members(self) {
         let Some(core) = self.core() else { return };
         let seeds = &self.shared.config.seeds;
         while !seeds.is_empty() {
-            if self.misses_a_member(core) {
+            if self.has_unreachable_member(core) {
                 let peers = &self.shared.peers;
-                join_all(seeds.iter().map(|seed| peers.look_at(seed))).await;
+                join_all(seeds.iter().map(|seed| peers.probe_address(seed))).await;
             }
             sleep(Duration::from_millis(PEER_SEARCH_INTERVAL_MS)).await;
         }
     }
 
-    fn misses_a_member(&self, core: &Core) -> bool {
+    fn has_unreachable_member(&self, core: &Core) -> bool {
         let metrics = core.raft.server_metrics();
         let stored = metrics.borrow_watched().membership_config.clone();
         let mut others = stored.membership().nodes().map(|(id, _)| *id);
@@ -38,7 +38,12 @@ impl Node {
     }
 
     /// Returns `listed` with the addresses that the member most recently reported.
-    pub(super) fn member_now(&self, core: &Core, id: NodeId, listed: &Member) -> Member {
+    pub(super) fn with_current_addresses(
+        &self,
+        core: &Core,
+        id: NodeId,
+        listed: &Member,
+    ) -> Member {
         let (peer_address, api_address) = if id == core.identity.node_id {
             let config = &self.shared.config;
             (config.peer_address.clone(), config.api_address.clone())
@@ -48,7 +53,7 @@ impl Node {
                 None => return listed.clone(),
             }
         };
-        if !is_word(&peer_address) || !is_word(&api_address) {
+        if !is_valid_name_or_address(&peer_address) || !is_valid_name_or_address(&api_address) {
             return listed.clone();
         }
         Member {
@@ -59,10 +64,10 @@ impl Node {
     }
 
     /// On the leader, writes changed addresses to the membership. Returns `false` if none changed.
-    pub(super) async fn list_moved(&self, core: &Core, membership: &Membership) -> bool {
+    pub(super) async fn update_moved_members(&self, core: &Core, membership: &Membership) -> bool {
         let moved: BTreeMap<NodeId, Member> = membership
             .nodes()
-            .map(|(id, listed)| (*id, listed, self.member_now(core, *id, listed)))
+            .map(|(id, listed)| (*id, listed, self.with_current_addresses(core, *id, listed)))
             .filter(|(_, listed, now)| *listed != now)
             .map(|(id, _, now)| (id, now))
             .collect();

@@ -14,14 +14,14 @@ use wire::{join_request::Proof, join_service_client::JoinServiceClient};
 use super::{
     Core, Node,
     cluster_version::check_joining_node,
-    join::{EXCHANGE_WAIT, membership_bytes, within},
+    join::{EXCHANGE_WAIT, membership_bytes, with_join_timeout},
     join_token::token_key,
 };
 use crate::{
     batch::SubmitError,
     codec,
     limits::{FORMAT, NODE_ADDRESS_BYTES_MAX},
-    peers::is_word,
+    peers::is_valid_name_or_address,
     txn::{Op, ReadSet, Record, Txn},
     types::{Member, NodeId},
     view::{View, ViewError},
@@ -52,7 +52,7 @@ impl Node {
             if forwarded {
                 return Err(Status::unavailable("the leader has changed; try again"));
             }
-            return self.pass_on(core, peer_key, request).await;
+            return self.forward_join(core, peer_key, request).await;
         }
         if request.format > FORMAT {
             return Err(Status::failed_precondition(format!(
@@ -71,7 +71,7 @@ impl Node {
         let token = match &request.proof {
             Some(Proof::JoinToken(secret)) => {
                 let token = token_key(secret);
-                self.plan_allocation(core, &view_of(core)?, &member, Some(&token))?;
+                self.plan_allocation(core, &local_view(core)?, &member, Some(&token))?;
                 Some(token)
             }
             Some(Proof::Challenge(proof)) => {
@@ -89,7 +89,7 @@ impl Node {
         check_joining_node(core, &request)?;
         self.check_name(core, &member).await?;
         let id = self.allocate(&member, token).await?;
-        let _alone = self.shared.membership.lock().await;
+        let _guard = self.shared.membership.lock().await;
         // The version may have been raised while this call waited for the lock.
         check_joining_node(core, &request)?;
         // Store the current addresses: the node may have joined earlier from another address.
@@ -101,10 +101,10 @@ impl Node {
         if let Some(Proof::Challenge(proof)) = &request.proof {
             self.shared.gate.admitted(&member, proof);
         }
-        self.join_answer(core, id, member, &request.proof)
+        self.join_response(core, id, member, &request.proof)
     }
 
-    fn join_answer(
+    fn join_response(
         &self,
         core: &Core,
         id: NodeId,
@@ -137,7 +137,7 @@ impl Node {
         })
     }
 
-    async fn pass_on(
+    async fn forward_join(
         &self,
         core: &Core,
         peer_key: Bytes,
@@ -152,7 +152,7 @@ impl Node {
             .channel(leader)
             .map_err(|error| Status::unavailable(error.to_string()))?;
         let joined = JoinServiceClient::new(channel)
-            .join(within(request))
+            .join(with_join_timeout(request))
             .await?;
         Ok(joined.into_inner())
     }
@@ -164,7 +164,8 @@ impl Node {
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let deadline = Instant::now() + EXCHANGE_WAIT;
         for _ in 0..CONFLICT_RETRIES {
-            let (txn, id) = self.plan_allocation(core, &view_of(core)?, member, token.as_ref())?;
+            let (txn, id) =
+                self.plan_allocation(core, &local_view(core)?, member, token.as_ref())?;
             let Some(txn) = txn else { return Ok(id) };
             match self.submit(txn, deadline).await {
                 Ok(_) => return Ok(id),
@@ -200,7 +201,7 @@ impl Node {
             return Ok((None, *id));
         }
         let last = view.get(LAST_NODE_ID).map_err(failed)?;
-        let allocated = last.as_ref().map_or(0, id_of);
+        let allocated = last.as_ref().map_or(0, decode_node_id);
         let in_use = stored.membership().nodes().map(|(id, _)| *id).max();
         let id = allocated.max(in_use.unwrap_or(0)) + 1;
         let mut reads = ReadSet {
@@ -245,7 +246,7 @@ impl Node {
     }
 }
 
-fn view_of(core: &Core) -> Result<View, Status> {
+fn local_view(core: &Core) -> Result<View, Status> {
     let view = core.state.view();
     view.map_err(|error| Status::unavailable(error.to_string()))
 }
@@ -255,7 +256,7 @@ fn bad_token() -> Status {
     Status::permission_denied("the join token is unknown, used or expired")
 }
 
-fn id_of(record: &Record) -> NodeId {
+fn decode_node_id(record: &Record) -> NodeId {
     record
         .value
         .first_chunk::<8>()
@@ -264,7 +265,7 @@ fn id_of(record: &Record) -> NodeId {
 
 fn joining_member(request: &wire::JoinRequest, public_key: Bytes) -> Result<Member, Status> {
     let bounded = |what: &str, text: &str| {
-        if is_word(text) {
+        if is_valid_name_or_address(text) {
             Ok(())
         } else {
             Err(Status::invalid_argument(format!(
@@ -302,7 +303,7 @@ mod tests {
     const SOON: Duration = Duration::from_secs(20);
 
     /// Starts an active single-node cluster.
-    async fn alone(dir: &std::path::Path) -> Node {
+    async fn single_node(dir: &std::path::Path) -> Node {
         let config = NodeConfig {
             data_dir: dir.to_owned(),
             name: "alone".to_owned(),
@@ -321,9 +322,9 @@ mod tests {
         let node = node.await.unwrap();
         node.bootstrap().await.unwrap();
         node.set_unsealed(true).await;
-        let bound = Instant::now() + SOON;
+        let deadline = Instant::now() + SOON;
         while node.activate().await.is_err() {
-            assert!(Instant::now() < bound, "not active in time");
+            assert!(Instant::now() < deadline, "not active in time");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         node
@@ -348,35 +349,35 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn who_is_refused_for_its_name_can_use_its_join_token_again() {
+    async fn join_token_stays_usable_after_name_conflict() {
         let dir = tempfile::tempdir().unwrap();
-        let node = alone(dir.path()).await;
+        let node = single_node(dir.path()).await;
         let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let secret = secret.as_slice();
         // An unauthenticated caller does not learn that the name is taken.
-        let refused = join(&node, "alone", "a", b"made up").await;
-        assert_eq!(refused, Err(Code::PermissionDenied));
-        let refused = join(&node, "alone", "a", secret).await;
-        assert_eq!(refused, Err(Code::AlreadyExists));
+        let result = join(&node, "alone", "a", b"made up").await;
+        assert_eq!(result, Err(Code::PermissionDenied));
+        let result = join(&node, "alone", "a", secret).await;
+        assert_eq!(result, Err(Code::AlreadyExists));
         // Use another key, as an emptied data directory would: a token always readmits its first
         // key.
         assert_eq!(join(&node, "other", "b", secret).await, Ok(2));
-        let refused = join(&node, "third", "c", secret).await;
-        assert_eq!(refused, Err(Code::PermissionDenied));
+        let result = join(&node, "third", "c", secret).await;
+        assert_eq!(result, Err(Code::PermissionDenied));
         node.shutdown().await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn an_older_binary_cannot_join_after_the_cluster_version_is_raised() {
         let dir = tempfile::tempdir().unwrap();
-        let node = alone(dir.path()).await;
+        let node = single_node(dir.path()).await;
         let raised = node.raise_cluster_version(Instant::now() + SOON).await;
         assert_eq!(raised.unwrap().previous, 1);
         let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
-        let refused = join(&node, "old", "a", secret.as_slice()).await;
-        assert_eq!(refused, Err(Code::FailedPrecondition));
+        let result = join(&node, "old", "a", secret.as_slice()).await;
+        assert_eq!(result, Err(Code::FailedPrecondition));
         assert_eq!(node.status().unwrap().members.len(), 1);
         node.shutdown().await;
     }
@@ -384,7 +385,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn an_unreachable_learner_blocks_the_raise() {
         let dir = tempfile::tempdir().unwrap();
-        let node = alone(dir.path()).await;
+        let node = single_node(dir.path()).await;
         let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         assert_eq!(join(&node, "old", "a", secret.as_slice()).await, Ok(2));

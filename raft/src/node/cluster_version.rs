@@ -83,7 +83,7 @@ impl Node {
             let statuses = self.poll_members(core, deadline, |_| true).await;
             let problems: Vec<String> = statuses
                 .iter()
-                .filter_map(|(name, status)| why_not_ready(name, status.as_ref()))
+                .filter_map(|(name, status)| not_ready_reason(name, status.as_ref()))
                 .collect();
             if !problems.is_empty() {
                 return Err(RaiseError::MembersNotReady(problems));
@@ -170,7 +170,7 @@ impl Node {
     }
 }
 
-fn why_not_ready(name: &str, status: Option<&wire::PeerStatusResponse>) -> Option<String> {
+fn not_ready_reason(name: &str, status: Option<&wire::PeerStatusResponse>) -> Option<String> {
     match status.map(|status| announced(status.supported_cluster_version)) {
         None => Some(format!("{name} is unreachable")),
         Some(supported) if supported < CLUSTER_VERSION => {
@@ -191,9 +191,9 @@ mod tests {
                 supported_cluster_version,
                 ..Default::default()
             };
-            why_not_ready("a", Some(&status))
+            not_ready_reason("a", Some(&status))
         };
-        assert_eq!(why_not_ready("a", None).unwrap(), "a is unreachable");
+        assert_eq!(not_ready_reason("a", None).unwrap(), "a is unreachable");
         assert_eq!(reason(0).unwrap(), "a supports only version 1");
         assert_eq!(reason(CLUSTER_VERSION), None);
         assert_eq!(reason(CLUSTER_VERSION + 1), None);

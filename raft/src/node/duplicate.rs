@@ -20,7 +20,7 @@ use super::Node;
 use crate::{
     codec,
     limits::PEER_CONNECT_TIMEOUT_MS,
-    peers::{JoinPin, is_word},
+    peers::{JoinPin, is_valid_name_or_address},
 };
 
 /// Interval between two checks while other members know this node under another address.
@@ -74,11 +74,13 @@ impl Node {
         let (config, own_start) = (&self.shared.config, self.shared.started_ns);
         let member = self.shared.peers.member(self.id()?)?;
         let addresses: BTreeSet<&String> = (hints.iter().chain([&member.peer_address]))
-            .filter(|address| **address != config.peer_address && is_word(address))
+            .filter(|address| **address != config.peer_address && is_valid_name_or_address(address))
             .collect();
         let probes = addresses.into_iter().map(async |address| {
             let wait = Duration::from_millis(PEER_CONNECT_TIMEOUT_MS);
-            let other = timeout(wait, self.status_of_twin(address)).await.ok()??;
+            let other = timeout(wait, self.status_of_same_key(address))
+                .await
+                .ok()??;
             // Earlier releases report no start time, and so count as older.
             (other.started_ns < own_start).then_some(address)
         });
@@ -92,7 +94,7 @@ impl Node {
 
     /// Returns the status of the process at `address` if it holds this node's key. That can be this
     /// process itself, under another address.
-    async fn status_of_twin(&self, address: &str) -> Option<PeerStatusResponse> {
+    async fn status_of_same_key(&self, address: &str) -> Option<PeerStatusResponse> {
         let connection = self.shared.peers.join_channel(address, JoinPin::Unpinned);
         let (channel, key) = connection.await.ok()?;
         if key != self.public_key() {

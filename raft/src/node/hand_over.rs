@@ -50,7 +50,7 @@ impl Node {
         let leadership = core.leadership().ok_or(HandOverError::NotLeader)?;
         if self.candidates(core, target).is_empty() {
             // A new member may not have been polled yet.
-            self.ask_peers(core).await;
+            self.refresh_peer_samples(core).await;
             if self.candidates(core, target).is_empty() {
                 return Err(HandOverError::NoTarget);
             }
@@ -87,7 +87,7 @@ impl Node {
             {
                 return Err(HandOverError::NotLeader);
             }
-            if self.leadership_left(core, leadership).await {
+            if self.wait_for_next_term(core, leadership).await {
                 return Ok(candidate);
             }
             tracing::warn!(
@@ -151,7 +151,7 @@ impl Node {
         caught_up.await.is_ok()
     }
 
-    async fn leadership_left(&self, core: &Core, leadership: LeaderId) -> bool {
+    async fn wait_for_next_term(&self, core: &Core, leadership: LeaderId) -> bool {
         let wait = core.raft.wait(Some(self.shared.config.timing.lease() * 2));
         let left = wait.metrics(
             |now| now.current_term > leadership.term,

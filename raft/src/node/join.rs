@@ -138,7 +138,7 @@ pub enum JoinError {
 
 impl JoinError {
     /// Returns the more informative of two errors: the later one, unless it is only `Unreachable`.
-    fn or_telling(self, next: Self) -> Self {
+    fn most_informative(self, next: Self) -> Self {
         match (&self, &next) {
             (Self::Unreachable(_), _) => next,
             (_, Self::Unreachable(_)) => self,
@@ -163,16 +163,16 @@ impl Node {
         addresses: &[String],
         credential: &JoinCredential,
     ) -> Result<(), JoinError> {
-        let _one_at_a_time = self.shared.founding.lock().await;
+        let _guard = self.shared.initializing.lock().await;
         if self.is_initialized() {
             return Err(JoinError::Initialized);
         }
         let mut last = JoinError::Unreachable("no address was given".to_owned());
         for address in addresses {
             match self.join_through(address, credential).await {
-                Ok(answer) => return self.adopt(answer).await,
+                Ok(response) => return self.adopt(response).await,
                 Err(JoinError::Malformed) => return Err(JoinError::Malformed),
-                Err(error) => last = last.or_telling(error),
+                Err(error) => last = last.most_informative(error),
             }
         }
         Err(last)
@@ -189,14 +189,18 @@ impl Node {
             let channel = match connect.await {
                 Ok((channel, _)) => channel,
                 Err(error) => {
-                    last = last.or_telling(JoinError::Unreachable(format!("{address}: {error}")));
+                    last = last
+                        .most_informative(JoinError::Unreachable(format!("{address}: {error}")));
                     continue;
                 }
             };
             let mut client = JoinServiceClient::new(channel);
-            match client.challenge(within(wire::ChallengeRequest {})).await {
-                Ok(given) => return Ok(given.into_inner().challenge),
-                Err(status) => last = last.or_telling(refused(status)),
+            match client
+                .challenge(with_join_timeout(wire::ChallengeRequest {}))
+                .await
+            {
+                Ok(response) => return Ok(response.into_inner().challenge),
+                Err(status) => last = last.most_informative(to_join_error(status)),
             }
         }
         Err(last)
@@ -228,14 +232,16 @@ impl Node {
                 (Proof::JoinToken(secret.unwrap_or_default().into()), None)
             }
             JoinCredential::Quorum(solver) => {
-                let given = client
-                    .challenge(within(wire::ChallengeRequest {}))
+                let response = client
+                    .challenge(with_join_timeout(wire::ChallengeRequest {}))
                     .await
-                    .map_err(refused)?
+                    .map_err(to_join_error)?
                     .into_inner();
-                let answer = solver.solve(&self.public_key(), &given.challenge).await?;
+                let answer = solver
+                    .solve(&self.public_key(), &response.challenge)
+                    .await?;
                 let proof = wire::ChallengeProof {
-                    challenge: given.challenge,
+                    challenge: response.challenge,
                     answer: answer.clone(),
                 };
                 (Proof::Challenge(proof), Some(answer))
@@ -251,7 +257,10 @@ impl Node {
             forwarded_public_key: Bytes::new(),
             supported_cluster_version: CLUSTER_VERSION,
         };
-        let joined = client.join(within(request)).await.map_err(refused)?;
+        let joined = client
+            .join(with_join_timeout(request))
+            .await
+            .map_err(to_join_error)?;
         let joined = joined.into_inner();
         if let Some(token) = &token
             && joined.cluster_id != token.cluster_id.as_slice()
@@ -273,7 +282,7 @@ impl Node {
 
     /// Stores the identity that the cluster assigned, and starts Raft with it.
     async fn adopt(&self, joined: wire::JoinResponse) -> Result<(), JoinError> {
-        let members = members_of(&joined.membership.clone().unwrap_or_default());
+        let members = decode_members(&joined.membership.clone().unwrap_or_default());
         let identity = NodeIdentity {
             cluster_id: cluster_id(&joined)?,
             node_id: joined.node_id,
@@ -296,7 +305,7 @@ impl Node {
     }
 }
 
-fn members_of(membership: &wire::Membership) -> BTreeMap<NodeId, Member> {
+fn decode_members(membership: &wire::Membership) -> BTreeMap<NodeId, Member> {
     let members = membership.nodes.iter();
     members
         .map(|(id, node)| (*id, codec::member_from_proto(node)))
@@ -307,9 +316,11 @@ impl Node {
     /// Trusts the members from the join response until the log contains a membership.
     pub(super) fn trust_first_members(&self) {
         let path = self.shared.config.data_dir.join(FIRST_MEMBERS_FILE);
-        let kept = std::fs::read(path).ok();
-        if let Some(kept) = kept.and_then(|bytes| wire::Membership::decode(bytes.as_slice()).ok()) {
-            self.shared.peers.update(&members_of(&kept));
+        let stored = std::fs::read(path).ok();
+        if let Some(stored) =
+            stored.and_then(|bytes| wire::Membership::decode(bytes.as_slice()).ok())
+        {
+            self.shared.peers.update(&decode_members(&stored));
         }
     }
 }
@@ -330,13 +341,13 @@ pub(super) fn membership_bytes(membership: &wire::Membership) -> Vec<u8> {
     bytes
 }
 
-pub(super) fn within<T>(message: T) -> tonic::Request<T> {
+pub(super) fn with_join_timeout<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(EXCHANGE_WAIT);
     request
 }
 
-fn refused(status: Status) -> JoinError {
+fn to_join_error(status: Status) -> JoinError {
     match status.code() {
         tonic::Code::Unavailable | tonic::Code::DeadlineExceeded => {
             JoinError::Unreachable(status.message().to_owned())

@@ -93,11 +93,11 @@ impl Node {
         let known = view
             .scan(JOIN_TOKENS, JOIN_TOKENS_END, JOIN_TOKENS_MAX)
             .map_err(|_| SubmitError::NotActive)?;
-        let ended = known.iter().filter(|(_, record)| {
+        let expired = known.iter().filter(|(_, record)| {
             wire::JoinToken::decode(record.value.clone()).is_ok_and(|t| t.expires_ms <= now_ms)
         });
         txn.ops
-            .extend(ended.map(|(key, _)| Op::Delete(key.clone())));
+            .extend(expired.map(|(key, _)| Op::Delete(key.clone())));
         if known.len() - txn.ops.len() >= JOIN_TOKENS_MAX {
             return Err(SubmitError::Overloaded);
         }
@@ -124,19 +124,19 @@ impl Node {
     }
 
     /// Deletes the join tokens that node `id` used, so that a removed node cannot rejoin with them.
-    pub(super) async fn forget_join_tokens(&self, id: NodeId) -> Result<(), SubmitError> {
+    pub(super) async fn delete_join_tokens(&self, id: NodeId) -> Result<(), SubmitError> {
         let core = self.core().ok_or(SubmitError::NotActive)?;
         let view = core.state.view().map_err(|_| SubmitError::NotActive)?;
         let known = view
             .scan(JOIN_TOKENS, JOIN_TOKENS_END, JOIN_TOKENS_MAX)
             .map_err(|_| SubmitError::NotActive)?;
-        let gave = |record: &Record| {
+        let used_by_node = |record: &Record| {
             wire::JoinToken::decode(record.value.clone())
                 .is_ok_and(|token| token.node_id == Some(id))
         };
         let ops: Vec<Op> = known
             .into_iter()
-            .filter(|(_, record)| gave(record))
+            .filter(|(_, record)| used_by_node(record))
             .map(|(key, _)| Op::Delete(key))
             .collect();
         if ops.is_empty() {
@@ -156,17 +156,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_join_token_survives_its_text_and_garbage_is_refused() {
+    fn join_token_round_trips_and_garbage_is_rejected() {
         let token = JoinToken {
             cluster_id: [7; 16],
             secret: Zeroizing::new([9; SECRET_BYTES]),
             fingerprints: vec![[1; 32], [2; 32]],
         };
         let text = token.encode();
-        let back = JoinToken::decode(&format!(" {text}\n")).unwrap();
-        assert_eq!(back.cluster_id, token.cluster_id);
-        assert_eq!(*back.secret, *token.secret);
-        assert_eq!(back.fingerprints, token.fingerprints);
+        let decoded = JoinToken::decode(&format!(" {text}\n")).unwrap();
+        assert_eq!(decoded.cluster_id, token.cluster_id);
+        assert_eq!(*decoded.secret, *token.secret);
+        assert_eq!(decoded.fingerprints, token.fingerprints);
         for bad in [
             "",
             "tenure-join.",

@@ -18,8 +18,8 @@ impl Node {
     /// Completes a membership change that a previous leader left unfinished, and promotes learners
     /// that have caught up. A learner with the name of an older member replaces that member in the
     /// same change.
-    pub(super) async fn settle_membership(&self, core: &Core) {
-        let Ok(_alone) = self.shared.membership.try_lock() else {
+    pub(super) async fn reconcile_membership(&self, core: &Core) {
+        let Ok(_guard) = self.shared.membership.try_lock() else {
             return;
         };
         let metrics = core.raft.metrics();
@@ -39,7 +39,7 @@ impl Node {
             }
             return;
         }
-        if self.list_moved(core, membership).await {
+        if self.update_moved_members(core, membership).await {
             return;
         }
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
@@ -47,7 +47,7 @@ impl Node {
             let matched = replication.get(*id).cloned().flatten();
             !voters.contains(*id)
                 && matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last)
-                && !self.is_kept_from_voting(core, membership, **id, member)
+                && !self.is_promotion_blocked(core, membership, **id, member)
         });
         let Some((id, member)) = ready else { return };
         let replaced: BTreeSet<NodeId> = membership
@@ -86,7 +86,7 @@ impl Node {
         if id == core.identity.node_id {
             return Err(RemoveError::Leader);
         }
-        let _alone = self.shared.membership.lock().await;
+        let _guard = self.shared.membership.lock().await;
         let stored = core
             .raft
             .server_metrics()
@@ -103,8 +103,8 @@ impl Node {
         }
         let failed = |error: String| RemoveError::Failed(error);
         // Its join token must not readmit it.
-        let forgotten = self.forget_join_tokens(id).await;
-        forgotten.map_err(|error| failed(error.to_string()))?;
+        let deleted = self.delete_join_tokens(id).await;
+        deleted.map_err(|error| failed(error.to_string()))?;
         if voters.contains(&id) {
             let rest: BTreeSet<NodeId> = voters.into_iter().filter(|voter| *voter != id).collect();
             let change = core.raft.change_membership(rest, false);
@@ -125,12 +125,12 @@ impl Node {
         membership: &Membership,
         removed: NodeId,
     ) -> Result<(), RemoveError> {
-        let asked = core.clock.boottime();
-        self.ask_peers(core).await;
+        let poll_start = core.clock.boottime();
+        self.refresh_peer_samples(core).await;
         let is_healthy = |id: &NodeId| {
             let sample = self.recent_sample(core, *id);
             *id == core.identity.node_id
-                || sample.is_some_and(|peer| peer.at >= asked && !peer.disk_stalled)
+                || sample.is_some_and(|peer| peer.at >= poll_start && !peer.disk_stalled)
         };
         let remaining = membership.voter_ids().filter(|id| *id != removed);
         let (healthy, down): (Vec<_>, Vec<_>) = remaining.partition(is_healthy);

@@ -8,9 +8,9 @@
 mod active;
 mod addresses;
 mod admit;
+mod background;
 mod cluster_version;
 mod duplicate;
-mod duties;
 mod hand_over;
 mod join;
 mod join_token;
@@ -47,17 +47,17 @@ pub use self::{
     join::{ChallengeSolver, JoinCredential, JoinError, JoinGate, TokensOnly},
     membership::RemoveError,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
-    restore::{Restore, RestoreError, Verified},
+    restore::{Restore, RestoreError, VerifiedBackup},
     status::{DiskSpace, MemberStatus, NodeStatus, SAMPLE_AGE_MAX},
 };
 use crate::{
-    batch::{Proposed, Sequencer},
+    batch::{Sequencer, SharedProposedCounts},
     clock::{ClusterClock, WallClock},
     identity::{IdentityError, NodeIdentity, NodeKey},
     log::{LogError, LogStore},
     options::Timing,
     peers::{PeerChannel, PeerError, Peers},
-    reads::{Consistency, ReadError, Reads, unreadable},
+    reads::{Consistency, ReadError, Reads, to_read_error},
     state::{AppliedInfo, ApplyObserver, State, StateError, StateMachine},
     tls::PeerTlsOptions,
     types::{Member, NodeId, TypeConfig},
@@ -150,11 +150,11 @@ pub(crate) struct Shared {
     observer: Arc<dyn ApplyObserver>,
     core: OnceLock<Core>,
     /// Serializes bootstrap and join.
-    founding: tokio::sync::Mutex<()>,
+    initializing: tokio::sync::Mutex<()>,
     unsealed: AtomicBool,
     transferring: AtomicBool,
     active: ArcSwapOption<active::Active>,
-    proposed: Proposed,
+    proposed: SharedProposedCounts,
     /// Serializes activations. Holds the previous sequencer, which may still be proposing after it
     /// was removed from `active`.
     activating: tokio::sync::Mutex<Option<Sequencer>>,
@@ -162,16 +162,16 @@ pub(crate) struct Shared {
     /// leader's change must not complete one that is still in progress.
     membership: tokio::sync::Mutex<()>,
     /// When a name conflict was last logged.
-    name_told: Mutex<Option<Instant>>,
+    name_conflict_logged: Mutex<Option<Instant>>,
     /// Serializes restores, including their cleanup.
     restoring: Arc<tokio::sync::Mutex<()>>,
     samples: Mutex<BTreeMap<NodeId, status::PeerSample>>,
     /// The latest disk space sample, if the disk responded.
     disk: Mutex<Option<DiskSpace>>,
     /// Boot time at which a leader was last known to have a quorum.
-    quorum_heard: Mutex<Option<Duration>>,
+    quorum_seen_at: Mutex<Option<Duration>>,
     /// Boot time since which the leader has consistently reported that this node is not a member.
-    removal_heard: Mutex<Option<Duration>>,
+    removal_reported_since: Mutex<Option<Duration>>,
     /// Whether the removal is confirmed.
     removed: AtomicBool,
     /// Set while this follower is too far behind its leader to serve reads.
@@ -247,7 +247,7 @@ impl Node {
     /// The node is uninitialized, or its state is unreadable.
     pub fn view(&self) -> Result<View, ReadError> {
         let core = self.core().ok_or(ReadError::NoLeader)?;
-        core.state.view().map_err(unreadable)
+        core.state.view().map_err(to_read_error)
     }
 
     /// Subscribes to the applied position of the local state.

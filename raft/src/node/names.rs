@@ -12,46 +12,46 @@ use super::{Core, Node};
 use crate::types::{Member, Membership, NodeId};
 
 /// Interval between polls of a recently seen member, until it is known to be up or down.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum interval between name conflict warnings.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Rejects a joining node whose name belongs to a live member. If that member was seen recently
     /// but no longer responds, waits until it counts as down.
-    pub(super) async fn check_name(&self, core: &Core, newcomer: &Member) -> Result<(), Status> {
+    pub(super) async fn check_name(&self, core: &Core, joining: &Member) -> Result<(), Status> {
         let began = core.clock.boottime();
         loop {
             let metrics = core.raft.server_metrics();
             let stored = metrics.borrow_watched().membership_config.clone();
-            let Some((id, at)) = self.living_holder(core, stored.membership(), newcomer) else {
+            let Some((id, at)) = self.live_namesake(core, stored.membership(), joining) else {
                 return Ok(());
             };
             if id == core.identity.node_id || at >= began {
-                self.tell_taken(id, newcomer);
+                self.warn_name_conflict(id, joining);
                 return Err(Status::already_exists(format!(
                     "the name {:?} belongs to a running member: give this node a unique \
                      node_id, or stop the other node first",
-                    newcomer.name
+                    joining.name
                 )));
             }
-            self.ask_peers(core).await;
-            sleep(ASK_AGAIN_AFTER).await;
+            self.refresh_peer_samples(core).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Returns whether a learner's promotion must wait, because an older member with its name was
     /// down during the join and has since come back.
-    pub(super) fn is_kept_from_voting(
+    pub(super) fn is_promotion_blocked(
         &self,
         core: &Core,
         membership: &Membership,
         id: NodeId,
         learner: &Member,
     ) -> bool {
-        match self.living_holder(core, membership, learner) {
+        match self.live_namesake(core, membership, learner) {
             Some((holder, _)) if holder < id => {
-                self.tell_taken(holder, learner);
+                self.warn_name_conflict(holder, learner);
                 true
             }
             _ => false,
@@ -60,34 +60,34 @@ impl Node {
 
     /// Returns another recently seen member with the same name, and the local boot time when it was
     /// seen.
-    fn living_holder(
+    fn live_namesake(
         &self,
         core: &Core,
         membership: &Membership,
-        newcomer: &Member,
+        joining: &Member,
     ) -> Option<(NodeId, Duration)> {
         let namesakes = membership.nodes().filter(|(_, known)| {
-            known.name == newcomer.name && known.public_key != newcomer.public_key
+            known.name == joining.name && known.public_key != joining.public_key
         });
-        let living = namesakes.filter_map(|(id, _)| match *id == core.identity.node_id {
+        let live = namesakes.filter_map(|(id, _)| match *id == core.identity.node_id {
             true => Some((*id, core.clock.boottime())),
             false => Some((*id, self.recent_sample(core, *id)?.at)),
         });
-        living.max_by_key(|(_, at)| *at)
+        live.max_by_key(|(_, at)| *at)
     }
 
     /// Logs a warning, rate-limited because rejected nodes retry.
-    fn tell_taken(&self, holder: NodeId, newcomer: &Member) {
-        let mut told = self
+    fn warn_name_conflict(&self, holder: NodeId, joining: &Member) {
+        let mut last_logged = self
             .shared
-            .name_told
+            .name_conflict_logged
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner);
-        if told.is_none_or(|at| at.elapsed() >= TELL_EVERY) {
-            *told = Some(Instant::now());
+        if last_logged.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+            *last_logged = Some(Instant::now());
             tracing::warn!(
-                name = newcomer.name,
-                address = newcomer.peer_address,
+                name = joining.name,
+                address = joining.peer_address,
                 holder,
                 "rejected a node that uses the name of a running member"
             );

@@ -11,7 +11,7 @@ use super::Node;
 use crate::{
     limits::{CLUSTER_VERSION, FORMAT},
     peer_server::{PeerHandler, async_trait},
-    reads::{Confirm, Consistency},
+    reads::{Consistency, ReadConfirmer},
     state::StateMachine,
     types::{LogId, NodeId, TypeConfig},
 };
@@ -80,7 +80,7 @@ impl PeerHandler for Node {
         let core = self
             .core()
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
-        let confirm = Confirm {
+        let confirm = ReadConfirmer {
             raft: core.raft.clone(),
             clock: std::sync::Arc::clone(&core.clock),
             peers: self.shared.peers.clone(),

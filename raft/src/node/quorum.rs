@@ -14,7 +14,7 @@ use super::{Core, Node, status::SAMPLE_AGE_MAX};
 pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;
 
 /// How long a leader must keep reporting this node's removal before the node accepts it.
-const REMOVAL_SURE_AFTER: Duration = Duration::from_millis(1_500);
+const REMOVAL_CONFIRMED_AFTER: Duration = Duration::from_millis(1_500);
 
 /// The cluster's quorum status, as seen by one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,16 +37,16 @@ impl Node {
             return Quorum::Removed;
         }
         let now = core.clock.boottime();
-        let mut heard = lock(&self.shared.quorum_heard);
-        *heard = (*heard).max(self.heard_of_quorum(core));
-        match *heard {
+        let mut seen_at = lock(&self.shared.quorum_seen_at);
+        *seen_at = (*seen_at).max(self.leader_quorum_seen_at(core));
+        match *seen_at {
             Some(at) if now.saturating_sub(at) <= QUORUM_SILENCE_MAX => Quorum::Held,
             _ => Quorum::Lost,
         }
     }
 
     /// Returns the boot time at which the current leader was last known to have a quorum.
-    fn heard_of_quorum(&self, core: &Core) -> Option<Duration> {
+    fn leader_quorum_seen_at(&self, core: &Core) -> Option<Duration> {
         let leader = core.raft.server_metrics().borrow_watched().current_leader?;
         if leader != core.identity.node_id {
             let sample = self.recent_sample(core, leader)?;
@@ -67,7 +67,7 @@ impl Node {
     pub(super) fn leads_quorum(&self) -> bool {
         self.core().is_some_and(|core| {
             core.leadership().is_some()
-                && core.heard_by_quorum(self.shared.config.timing.safe_lease())
+                && core.quorum_acked_within(self.shared.config.timing.safe_lease())
         })
     }
 
@@ -78,12 +78,13 @@ impl Node {
 
     /// Records whether a leader just reported that this node is not a member. One report is not
     /// enough, because a node that has just joined may not be known yet.
-    pub(super) fn hear_of_removal(&self, core: &Core, said: bool) {
+    pub(super) fn record_removal_report(&self, core: &Core, reported: bool) {
         let now = core.clock.boottime();
-        let mut heard = lock(&self.shared.removal_heard);
-        *heard = said.then(|| heard.unwrap_or(now));
-        let is_sure = heard.is_some_and(|since| now.saturating_sub(since) >= REMOVAL_SURE_AFTER);
-        if is_sure && !self.shared.removed.swap(true, Ordering::AcqRel) {
+        let mut seen_at = lock(&self.shared.removal_reported_since);
+        *seen_at = reported.then(|| seen_at.unwrap_or(now));
+        let is_confirmed =
+            seen_at.is_some_and(|since| now.saturating_sub(since) >= REMOVAL_CONFIRMED_AFTER);
+        if is_confirmed && !self.shared.removed.swap(true, Ordering::AcqRel) {
             tracing::error!(
                 "this node was removed from the cluster and no longer serves requests. To \
                  rejoin, empty its data directory and join as a new node"

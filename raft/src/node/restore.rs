@@ -14,24 +14,24 @@ use tokio::{
 use super::Node;
 use crate::{
     backup::{
-        FormatError, Part, Summary,
+        BackupFrame, FormatError, Summary,
         staging::{self, RestoreId, StagedError},
     },
-    batch::{Refusal, SubmitError, SwapIn},
-    limits::{RESTORE_BYTES_MAX, RESTORE_DISK_FREE_BYTES, RESTORE_PIECE_BYTES},
+    batch::{Rejection, SubmitError, SwapIn},
+    limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES, RESTORE_DISK_FREE_BYTES},
     txn::{Op, ReadSet, Txn},
     types::Revision,
     view::View,
 };
 
 /// Timeout for committing one chunk.
-const PIECE_WAIT: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a restore waits for the previous one to finish.
-const TURN_WAIT: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a chunk is retried after the queue was full.
-const PIECE_AGAIN: Duration = Duration::from_millis(50);
+const CHUNK_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Number of chunks between free space checks.
-const PIECES_A_LOOK: u64 = 16;
+const CHUNKS_PER_SPACE_CHECK: u64 = 16;
 /// Each staged byte may still be flushed and compacted, in both the log and the old state.
 const BACKGROUND_WRITE_FACTOR: u64 = 4;
 /// Upper bound for that space: RocksDB flushes and compacts a limited number of files at a time.
@@ -102,16 +102,16 @@ impl From<StagedError> for RestoreError {
 pub struct Restore {
     node: Node,
     id: RestoreId,
-    pieces: u64,
+    chunks: u64,
     bytes: u64,
     /// Buffered bytes that do not fill a chunk yet.
-    rest: Vec<u8>,
+    buffer: Vec<u8>,
     /// The restore lock. On drop, it moves to the cleanup task.
-    alone: Option<OwnedMutexGuard<()>>,
+    guard: Option<OwnedMutexGuard<()>>,
 }
 
 /// A complete, verified backup file that is staged on the nodes.
-pub struct Verified {
+pub struct VerifiedBackup {
     /// The file's metadata.
     pub summary: Summary,
     /// Revision of the view that the chunks were verified in.
@@ -128,17 +128,21 @@ impl Node {
             return Err(RestoreError::NotActive);
         }
         // The previous restore may still be deleting its chunks.
-        let alone = timeout(TURN_WAIT, Arc::clone(&self.shared.restoring).lock_owned()).await;
+        let guard = timeout(
+            LOCK_TIMEOUT,
+            Arc::clone(&self.shared.restoring).lock_owned(),
+        )
+        .await;
         let mut id = RestoreId::default();
         aws_lc_rs::rand::fill(&mut id)
             .map_err(|_| RestoreError::Failed("failed to generate random bytes".to_owned()))?;
         let restore = Restore {
             node: self.clone(),
             id,
-            pieces: 0,
+            chunks: 0,
             bytes: 0,
-            rest: Vec::new(),
-            alone: Some(alone.map_err(|_| RestoreError::Busy)?),
+            buffer: Vec::new(),
+            guard: Some(guard.map_err(|_| RestoreError::Busy)?),
         };
         // Delete any chunks left by an earlier restore.
         clear(self).await?;
@@ -149,7 +153,7 @@ impl Node {
     pub(super) fn clear_staging(&self) {
         let node = self.clone();
         tokio::spawn(async move {
-            let _alone = node.shared.restoring.lock().await;
+            let _guard = node.shared.restoring.lock().await;
             if let Err(error) = clear(&node).await {
                 tracing::debug!(%error, "failed to delete staged restore chunks; the next active node will retry");
             }
@@ -171,7 +175,7 @@ async fn clear(node: &Node) -> Result<(), SubmitError> {
         ops: vec![all],
         ..Txn::default()
     };
-    node.submit(txn, Instant::now() + PIECE_WAIT).await?;
+    node.submit(txn, Instant::now() + CHUNK_TIMEOUT).await?;
     Ok(())
 }
 
@@ -187,11 +191,11 @@ impl Restore {
         }
         let mut bytes = bytes;
         while !bytes.is_empty() {
-            let room = RESTORE_PIECE_BYTES - self.rest.len();
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
-            self.rest.extend_from_slice(now);
+            let remaining = RESTORE_CHUNK_BYTES - self.buffer.len();
+            let (now, later) = bytes.split_at(remaining.min(bytes.len()));
+            self.buffer.extend_from_slice(now);
             bytes = later;
-            if self.rest.len() >= RESTORE_PIECE_BYTES {
+            if self.buffer.len() >= RESTORE_CHUNK_BYTES {
                 self.stage().await?;
             }
         }
@@ -199,15 +203,15 @@ impl Restore {
     }
 
     async fn stage(&mut self) -> Result<(), RestoreError> {
-        if self.pieces.is_multiple_of(PIECES_A_LOOK) {
-            self.check_room().await?;
+        if self.chunks.is_multiple_of(CHUNKS_PER_SPACE_CHECK) {
+            self.check_disk_space().await?;
         }
-        let piece = Bytes::from(std::mem::take(&mut self.rest));
-        let deadline = Instant::now() + PIECE_WAIT;
+        let chunk = Bytes::from(std::mem::take(&mut self.buffer));
+        let deadline = Instant::now() + CHUNK_TIMEOUT;
         loop {
             let put = Op::Put {
-                key: staging::key(&self.id, self.pieces),
-                value: piece.clone(),
+                key: staging::key(&self.id, self.chunks),
+                value: chunk.clone(),
                 create_revision: None,
             };
             let txn = Txn {
@@ -216,25 +220,25 @@ impl Restore {
             };
             match self.node.submit(txn, deadline).await {
                 Ok(_) => break,
-                Err(SubmitError::Overloaded) if Instant::now() + PIECE_AGAIN < deadline => {
-                    sleep(PIECE_AGAIN).await;
+                Err(SubmitError::Overloaded) if Instant::now() + CHUNK_RETRY_DELAY < deadline => {
+                    sleep(CHUNK_RETRY_DELAY).await;
                 }
                 // Whether or not the chunk was staged, nothing is restored.
                 Err(error) => return Err(RestoreError::Lost(error.to_string())),
             }
         }
-        self.pieces += 1;
+        self.chunks += 1;
         Ok(())
     }
 
     /// Checks every member's free space, because a node stops when its disk is full. The swap
     /// writes a second copy of all records, while the log and the old state keep their files for a
     /// while.
-    async fn check_room(&self) -> Result<(), RestoreError> {
+    async fn check_disk_space(&self) -> Result<(), RestoreError> {
         let needed = space_needed(self.bytes);
-        let free = self.node.free_of_members().await;
+        let free = self.node.free_space_by_member().await;
         let free = free.map_err(|error| RestoreError::Failed(error.to_string()))?;
-        match short_of_room(free, needed) {
+        match member_short_of_space(free, needed) {
             None => Ok(()),
             Some((member, free)) => Err(RestoreError::DiskFull {
                 member,
@@ -251,28 +255,28 @@ impl Restore {
     /// The file is incomplete, has a higher cluster version, or was deleted by another active node.
     pub async fn verify(
         &mut self,
-        mut look: impl FnMut(&Part) + Send + 'static,
-    ) -> Result<Verified, RestoreError> {
-        if !self.rest.is_empty() {
+        mut inspect: impl FnMut(&BackupFrame) + Send + 'static,
+    ) -> Result<VerifiedBackup, RestoreError> {
+        if !self.buffer.is_empty() {
             self.stage().await?;
         }
-        self.check_room().await?;
+        self.check_disk_space().await?;
         let failed = |error: String| RestoreError::Failed(error);
         let view: View = self
             .node
             .view()
             .map_err(|error| failed(error.to_string()))?;
-        let (id, pieces) = (self.id, self.pieces);
+        let (id, chunks) = (self.id, self.chunks);
         let read = tokio::task::spawn_blocking(move || {
-            let summary = staging::read::<StagedError>(&view, &id, pieces, |part| {
-                look(&part);
+            let summary = staging::read::<StagedError>(&view, &id, chunks, |frame| {
+                inspect(&frame);
                 Ok(())
             })?;
             let (snapshot, cluster) = (summary.cluster_version, view.cluster_version());
             if snapshot > cluster {
                 return Err(RestoreError::ClusterVersionTooLow { snapshot, cluster });
             }
-            Ok(Verified {
+            Ok(VerifiedBackup {
                 summary,
                 read_revision: view.revision(),
             })
@@ -289,7 +293,7 @@ impl Restore {
     /// conflicting write is applied locally, and the call can be retried with a new plan.
     pub async fn swap_in(
         &mut self,
-        verified: &Verified,
+        verified: &VerifiedBackup,
         txn: Txn,
         deadline: Instant,
     ) -> Result<Revision, RestoreError> {
@@ -299,39 +303,42 @@ impl Restore {
         };
         let start = staging::key(&self.id, 0);
         let end = staging::key(&self.id, u64::MAX);
-        let pieces = ReadSet {
+        let chunks = ReadSet {
             keys: Vec::new(),
             ranges: vec![(start, end)],
         };
         let swap_in = SwapIn {
             message: wire::SwapIn {
                 restore_id: Bytes::copy_from_slice(&self.id),
-                pieces: self.pieces,
+                pieces: self.chunks,
                 sha256: Bytes::copy_from_slice(&verified.summary.sha256),
             },
             revision: verified.summary.revision,
             // The chunks must be unchanged since they were verified.
-            staged: (verified.read_revision, pieces),
+            staged: (verified.read_revision, chunks),
         };
         let submitted = active.sequencer.submit_with(txn, Some(swap_in), deadline);
         match submitted.await {
             Ok(revision) => {
                 // The chunks were discarded with the old state, so no cleanup is needed.
-                self.alone = None;
+                self.guard = None;
                 Ok(revision)
             }
-            Err(Refusal::Conflict { staged: true, .. }) => {
-                let why = "the staged chunks may have changed since they were verified";
-                Err(RestoreError::Lost(why.to_owned()))
+            Err(Rejection::Conflict { staged: true, .. }) => {
+                let reason = "the staged chunks may have changed since they were verified";
+                Err(RestoreError::Lost(reason.to_owned()))
             }
-            Err(Refusal::Conflict { changed, .. }) => {
+            Err(Rejection::Conflict { changed, .. }) => {
                 let node = &self.node;
-                match node.conflicted(core, &active, changed, deadline).await {
+                match node
+                    .wait_for_conflicting_write(core, &active, changed, deadline)
+                    .await
+                {
                     SubmitError::Conflict => Err(RestoreError::Changed),
                     error => Err(error.into()),
                 }
             }
-            Err(Refusal::Other(error)) => Err(error.into()),
+            Err(Rejection::Other(error)) => Err(error.into()),
         }
     }
 }
@@ -348,21 +355,21 @@ fn space_needed(bytes: u64) -> u64 {
 }
 
 /// Returns the member with the least free space, if that is less than `needed`.
-fn short_of_room(free: Vec<(String, u64)>, needed: u64) -> Option<(String, u64)> {
+fn member_short_of_space(free: Vec<(String, u64)>, needed: u64) -> Option<(String, u64)> {
     let least = free.into_iter().min_by_key(|(_, free)| *free);
     least.filter(|(_, free)| *free < needed)
 }
 
 impl Drop for Restore {
     fn drop(&mut self) {
-        let Some(alone) = self.alone.take() else {
+        let Some(guard) = self.guard.take() else {
             return;
         };
         let node = self.node.clone();
         // If the runtime is shutting down, the next active node cleans up.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
-                let _alone = alone;
+                let _guard = guard;
                 if let Err(error) = clear(&node).await {
                     tracing::debug!(%error, "failed to delete staged restore chunks; the next active node will retry");
                 }
@@ -385,15 +392,19 @@ mod tests {
 
     /// Guards against checking only this node's disk.
     #[test]
-    fn one_member_without_room_is_enough() {
-        let free = |of: &[(&str, u64)]| -> Vec<(String, u64)> {
-            of.iter()
+    fn any_member_short_of_space_is_reported() {
+        let free = |members: &[(&str, u64)]| -> Vec<(String, u64)> {
+            members
+                .iter()
                 .map(|(name, free)| ((*name).to_owned(), *free))
                 .collect()
         };
-        assert_eq!(short_of_room(free(&[("a", 10), ("b", 10)]), 10), None);
-        assert_eq!(short_of_room(free(&[]), 10), None);
-        let short = short_of_room(free(&[("a", 99), ("b", 9), ("c", 8)]), 10);
+        assert_eq!(
+            member_short_of_space(free(&[("a", 10), ("b", 10)]), 10),
+            None
+        );
+        assert_eq!(member_short_of_space(free(&[]), 10), None);
+        let short = member_short_of_space(free(&[("a", 99), ("b", 9), ("c", 8)]), 10);
         assert_eq!(short, Some(("c".to_owned(), 8)));
     }
 }

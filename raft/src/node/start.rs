@@ -58,19 +58,19 @@ impl Node {
                 gate,
                 observer,
                 core: OnceLock::new(),
-                founding: tokio::sync::Mutex::default(),
+                initializing: tokio::sync::Mutex::default(),
                 unsealed: AtomicBool::new(false),
                 transferring: AtomicBool::new(false),
                 active: ArcSwapOption::empty(),
                 proposed: Arc::default(),
                 activating: tokio::sync::Mutex::default(),
                 membership: tokio::sync::Mutex::default(),
-                name_told: Mutex::default(),
+                name_conflict_logged: Mutex::default(),
                 restoring: Arc::default(),
                 samples: Mutex::default(),
                 disk: Mutex::default(),
-                quorum_heard: Mutex::default(),
-                removal_heard: Mutex::default(),
+                quorum_seen_at: Mutex::default(),
+                removal_reported_since: Mutex::default(),
                 removed: AtomicBool::new(false),
                 lagging: AtomicBool::new(false),
                 stand_after: Mutex::default(),
@@ -149,7 +149,7 @@ impl Node {
                 self.shutdown().await;
                 return Err(StartError::Duplicate(problem));
             }
-            self.start_duties();
+            self.start_background_tasks();
             Ok(())
         })
     }
@@ -159,14 +159,14 @@ impl Node {
     /// # Errors
     /// The node already belongs to a cluster, or a disk operation failed.
     pub async fn bootstrap(&self) -> Result<(), StartError> {
-        let _one_at_a_time = self.shared.founding.lock().await;
+        let _guard = self.shared.initializing.lock().await;
         let failed = |error: &dyn std::fmt::Display| StartError::Raft(error.to_string());
         match self.core() {
             // The node may have crashed between saving its identity and writing the first
             // membership.
             Some(core) if core.identity.node_id == FIRST_NODE_ID => {
-                let begun = core.raft.is_initialized().await;
-                if begun.map_err(|error| failed(&error))? {
+                let initialized = core.raft.is_initialized().await;
+                if initialized.map_err(|error| failed(&error))? {
                     return Err(StartError::Initialized);
                 }
             }

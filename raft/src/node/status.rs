@@ -8,7 +8,7 @@ use std::{
 
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{Core, Node, Quorum, cluster_version::announced, duties::POLL_EVERY};
+use super::{Core, Node, Quorum, background::POLL_EVERY, cluster_version::announced};
 use crate::batch::{self, ProposedCounts};
 use crate::files;
 use crate::limits::CLUSTER_VERSION;
@@ -135,7 +135,7 @@ impl Node {
                 let own = *id == core.identity.node_id;
                 MemberStatus {
                     id: *id,
-                    member: self.member_now(core, *id, member),
+                    member: self.with_current_addresses(core, *id, member),
                     voter: voters.contains(id),
                     leader: leader == Some(*id),
                     unsealed: if own {
@@ -190,7 +190,7 @@ impl Node {
     }
 
     /// Samples free disk space periodically. A hung disk blocks only this task and one thread.
-    pub(super) async fn look_at_disk(self) {
+    pub(super) async fn sample_disk_space(self) {
         loop {
             let dir = self.shared.config.data_dir.clone();
             let disk = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;
@@ -213,7 +213,7 @@ impl Node {
 
     /// Returns the name and free disk bytes of this node and of each member that reported them
     /// recently.
-    pub(super) async fn free_of_members(&self) -> io::Result<Vec<(String, u64)>> {
+    pub(super) async fn free_space_by_member(&self) -> io::Result<Vec<(String, u64)>> {
         let dir = self.shared.config.data_dir.clone();
         let own = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;
         let mut free = vec![("this node".to_owned(), own.map_err(io::Error::other)??.free)];

@@ -9,7 +9,7 @@ use std::{
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use super::{Core, Node, duties::TICK};
+use super::{Core, Node, background::TICK};
 use crate::types::LeaderId;
 
 /// A follower counts as receiving for this long after it has reported new bytes.
@@ -86,7 +86,7 @@ impl Node {
             let leadership = core.leadership().filter(|_| !core.is_single_voter());
             let metrics = core.raft.data_metrics().borrow_watched().clone();
             let acked = metrics.last_quorum_acked.map(|at| *at);
-            let unheard = quorum.tick(leadership.map(|leadership| (leadership, acked)));
+            let unacknowledged = quorum.tick(leadership.map(|leadership| (leadership, acked)));
             let pending = metrics.cluster_committed.map_or(0, |id| id.index()) + 1;
             let is_blocked = leadership.is_some() && self.is_replication_blocked(core, pending);
             let blocked = commit.tick(is_blocked.then_some(pending));
@@ -100,7 +100,7 @@ impl Node {
                     tracing::warn!("transferring leadership: an fsync of the log is overdue");
                     let _ = self.hand_over(None).await;
                 }
-            } else if unheard >= limit {
+            } else if unacknowledged >= limit {
                 self.resign(core, leadership, "no quorum responds").await;
             } else if blocked >= limit - PROGRESS_AGE_MAX {
                 self.resign(core, leadership, "no log data reaches a quorum")

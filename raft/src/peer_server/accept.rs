@@ -17,8 +17,9 @@ use std::{
 };
 
 use futures_util::Stream;
-use tenure_places::{
-    Bounds, Claim, Network, Place, Places, Preemptible, PreemptionPriority, PreemptionSignal,
+use tenure_admission::{
+    ClientNetwork, FairLimiter, Preemptible, PreemptionPriority, PreemptionSignal, Slot, SlotClass,
+    SlotLimits,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -34,7 +35,7 @@ use tonic::transport::server::Connected;
 use super::{PeerCaller, PeerKey};
 use crate::{
     limits,
-    peers::{Admission, InboundSlot, Peers, tune},
+    peers::{Admission, InboundSlot, Peers, configure_socket},
     tls,
 };
 
@@ -62,8 +63,10 @@ async fn accept_all(
     peers: Peers,
     ready: mpsc::Sender<io::Result<PeerStream>>,
 ) {
-    let handshakes = Places::new(Bounds::shared(limits::PEER_HANDSHAKES_MAX));
-    let strangers = Places::new(Bounds::shared(limits::PEER_STRANGER_CONNECTIONS_MAX));
+    let handshakes = FairLimiter::new(SlotLimits::with_total(limits::PEER_HANDSHAKES_MAX));
+    let non_members = FairLimiter::new(SlotLimits::with_total(
+        limits::PEER_NON_MEMBER_CONNECTIONS_MAX,
+    ));
     loop {
         let tcp = tokio::select! {
             () = ready.closed() => return,
@@ -77,29 +80,33 @@ async fn accept_all(
                 continue;
             }
         };
-        let network = Network::of(Some(from.ip()));
-        let is_known = peers.inbound().knows(network);
-        let claim = if is_known { Claim::Any } else { Claim::Common };
-        let caller = Arc::new(Caller {
+        let network = ClientNetwork::from_address(Some(from.ip()));
+        let is_known = peers.inbound().is_member_network(network);
+        let claim = if is_known {
+            SlotClass::Unrestricted
+        } else {
+            SlotClass::Common
+        };
+        let pending = Arc::new(PendingConnection {
             signal: PreemptionSignal::default(),
             is_known,
-            has_spoken: AtomicBool::new(false),
+            has_sent_data: AtomicBool::new(false),
         });
-        let Ok(place) = handshakes.take_preemptible(network, claim, caller.clone()) else {
+        let Ok(permit) = handshakes.acquire_preemptible(network, claim, pending.clone()) else {
             tracing::debug!(?from, "too many handshakes on the peer port");
             continue;
         };
         let handshake = Handshake {
             peers: peers.clone(),
-            strangers: strangers.clone(),
+            non_members: non_members.clone(),
         };
         let ready = ready.clone();
         tokio::spawn(async move {
             let admitted = tokio::select! {
-                () = caller.signal.preempted() => Err(io::Error::other("evicted because the peer port has too many handshakes")),
-                admitted = handshake.admit(tcp, network, &caller) => admitted,
+                () = pending.signal.preempted() => Err(io::Error::other("evicted because the peer port has too many handshakes")),
+                admitted = handshake.admit(tcp, network, &pending) => admitted,
             };
-            drop(place);
+            drop(permit);
             match admitted {
                 // If the server has stopped, the connection is dropped.
                 Ok(stream) => drop(ready.send(Ok(stream)).await),
@@ -112,18 +119,18 @@ async fn accept_all(
 }
 
 /// A connection whose handshake is in progress.
-struct Caller {
+struct PendingConnection {
     signal: PreemptionSignal,
     /// Whether a member has connected from its address.
     is_known: bool,
     /// Whether its first byte has arrived.
-    has_spoken: AtomicBool,
+    has_sent_data: AtomicBool,
 }
 
-impl Preemptible for Caller {
+impl Preemptible for PendingConnection {
     fn priority(&self) -> Option<PreemptionPriority> {
-        let spoken = u8::from(self.has_spoken.load(Ordering::Relaxed));
-        let level = 2 * u8::from(self.is_known) + spoken;
+        let sent_data = u8::from(self.has_sent_data.load(Ordering::Relaxed));
+        let level = 2 * u8::from(self.is_known) + sent_data;
         self.signal
             .priority()
             .map(|priority| PreemptionPriority { level, ..priority })
@@ -137,23 +144,28 @@ impl Preemptible for Caller {
 /// Performs the TLS handshake and admits the connection.
 struct Handshake {
     peers: Peers,
-    strangers: Places<Network>,
+    non_members: FairLimiter<ClientNetwork>,
 }
 
 impl Handshake {
-    async fn admit(self, tcp: TcpStream, from: Network, caller: &Caller) -> io::Result<PeerStream> {
+    async fn admit(
+        self,
+        tcp: TcpStream,
+        from: ClientNetwork,
+        pending: &PendingConnection,
+    ) -> io::Result<PeerStream> {
         let limit = Duration::from_millis(limits::PEER_HANDSHAKE_TIMEOUT_MS);
         timeout(limit, async {
-            tune(&tcp)?;
+            configure_socket(&tcp)?;
             tcp.peek(&mut [0]).await?;
-            caller.has_spoken.store(true, Ordering::Relaxed);
-            self.shake_hands(tcp, from).await
+            pending.has_sent_data.store(true, Ordering::Relaxed);
+            self.accept_tls(tcp, from).await
         })
         .await
         .unwrap_or_else(|_| Err(io::Error::other("the TLS handshake timed out")))
     }
 
-    async fn shake_hands(&self, tcp: TcpStream, from: Network) -> io::Result<PeerStream> {
+    async fn accept_tls(&self, tcp: TcpStream, from: ClientNetwork) -> io::Result<PeerStream> {
         let peers = &self.peers;
         let tls = TlsAcceptor::from(peers.tls().server()).accept(tcp).await?;
         let certificate = tls
@@ -162,28 +174,28 @@ impl Handshake {
             .peer_certificates()
             .and_then(<[_]>::first)
             .ok_or_else(|| io::Error::other("the client presented no certificate"))?;
-        let key = tls::public_key_of(certificate).map_err(io::Error::other)?;
+        let key = tls::certificate_public_key(certificate).map_err(io::Error::other)?;
         let member = peers.member_by_key(&key);
         let full = || io::Error::other("too many connections from this peer");
         let slot = match peers.inbound().admit(&key, member, from) {
             Admission::Admitted(slot) => slot,
             Admission::Full => return Err(full()),
         };
-        let mut place = None;
+        let mut permit = None;
         if member.is_none() {
-            let stranger = Arc::new(Stranger {
-                signal: PreemptionSignal::new(slot.cut().clone()),
+            let non_member = Arc::new(NonMember {
+                signal: PreemptionSignal::new(slot.close_signal().clone()),
                 key: key.clone(),
                 peers: peers.clone(),
             });
-            let lent = self
-                .strangers
-                .take_preemptible(from, Claim::Common, stranger);
-            place = Some(lent.map_err(|_| full())?);
-            tokio::spawn(end_strangers_visit(
+            let taken = self
+                .non_members
+                .acquire_preemptible(from, SlotClass::Common, non_member);
+            permit = Some(taken.map_err(|_| full())?);
+            tokio::spawn(close_unless_joined(
                 peers.clone(),
                 key.clone(),
-                slot.cut().clone(),
+                slot.close_signal().clone(),
             ));
         }
         Ok(PeerStream {
@@ -192,21 +204,21 @@ impl Handshake {
                 key: PeerKey(key),
                 from,
             },
-            cut: Box::pin(slot.cut().clone().cancelled_owned()),
+            closed: Box::pin(slot.close_signal().clone().cancelled_owned()),
             _slot: slot,
-            _place: place,
+            _permit: permit,
         })
     }
 }
 
 /// A connection whose key was not in the membership when it was accepted.
-struct Stranger {
+struct NonMember {
     signal: PreemptionSignal,
     key: bytes::Bytes,
     peers: Peers,
 }
 
-impl Preemptible for Stranger {
+impl Preemptible for NonMember {
     fn priority(&self) -> Option<PreemptionPriority> {
         // It may have joined since.
         match self.peers.member_by_key(&self.key) {
@@ -221,10 +233,10 @@ impl Preemptible for Stranger {
 }
 
 /// Closes a non-member's connection unless it has joined within the time limit.
-async fn end_strangers_visit(peers: Peers, key: bytes::Bytes, cut: CancellationToken) {
-    let limit = Duration::from_millis(limits::PEER_STRANGER_AGE_MS);
-    if timeout(limit, cut.cancelled()).await.is_err() && peers.member_by_key(&key).is_none() {
-        cut.cancel();
+async fn close_unless_joined(peers: Peers, key: bytes::Bytes, closed: CancellationToken) {
+    let limit = Duration::from_millis(limits::PEER_NON_MEMBER_AGE_MS);
+    if timeout(limit, closed.cancelled()).await.is_err() && peers.member_by_key(&key).is_none() {
+        closed.cancel();
     }
 }
 
@@ -232,14 +244,14 @@ async fn end_strangers_visit(peers: Peers, key: bytes::Bytes, cut: CancellationT
 pub(super) struct PeerStream {
     io: TlsStream<TcpStream>,
     caller: PeerCaller,
-    cut: Pin<Box<WaitForCancellationFutureOwned>>,
+    closed: Pin<Box<WaitForCancellationFutureOwned>>,
     _slot: InboundSlot,
-    _place: Option<Place<Network>>,
+    _permit: Option<Slot<ClientNetwork>>,
 }
 
 impl PeerStream {
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        match self.cut.as_mut().poll(cx) {
+        match self.closed.as_mut().poll(cx) {
             Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
             Poll::Pending => Ok(()),
         }

@@ -29,8 +29,8 @@ use crate::{
 const REMOVED_HEADER: &str = "x-tenure-removed";
 
 /// Returns whether `status` is a leader's report that this node was removed.
-pub(crate) fn says_removed(refusal: &Status) -> bool {
-    refusal.code() == Code::PermissionDenied && refusal.metadata().contains_key(REMOVED_HEADER)
+pub(crate) fn reports_removal(status: &Status) -> bool {
+    status.code() == Code::PermissionDenied && status.metadata().contains_key(REMOVED_HEADER)
 }
 
 /// Puts a [`Guard`] in front of all services of the peer port.
@@ -124,8 +124,8 @@ impl GuardLayer {
             return Ok((key.clone(), identity));
         }
         if identity.is_none() {
-            self.peers.note_refusal();
-            return Err(self.refuse_stranger(&headers));
+            self.peers.record_rejection();
+            return Err(self.reject_non_member(&headers));
         }
         self.check_cluster(&headers)?;
         Ok((key.clone(), identity))
@@ -134,19 +134,19 @@ impl GuardLayer {
     /// Returns the error for a non-member. It tells a node that was removed while it was down,
     /// whose log ends before the removal. A caller without the cluster ID was never a member and
     /// learns nothing.
-    fn refuse_stranger(&self, headers: &MetadataMap) -> Status {
+    fn reject_non_member(&self, headers: &MetadataMap) -> Status {
         // The leader starts replicating to a new node before that node has its join response. The
         // leader logs this error, so it must not suggest that a key is wrong.
         let message = match self.handler.cluster_id() {
             None => "the target node has not joined a cluster yet; this is normal during a join",
             Some(_) => "the caller's key is not in the cluster membership known to the target node",
         };
-        let mut refusal = Status::permission_denied(message);
+        let mut status = Status::permission_denied(message);
         if self.check_cluster(headers).is_ok() && self.handler.leads_quorum() {
             let yes = AsciiMetadataValue::from_static("yes");
-            refusal.metadata_mut().insert(REMOVED_HEADER, yes);
+            status.metadata_mut().insert(REMOVED_HEADER, yes);
         }
-        refusal
+        status
     }
 
     fn check_cluster(&self, headers: &MetadataMap) -> Result<(), Status> {
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_join_service_is_open_to_strangers() {
+    fn only_the_join_service_is_open_to_non_members() {
         for open in [
             "/tenure.internal.v1.JoinService/Join",
             "/tenure.internal.v1.JoinService/Challenge",
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_or_missing_format_is_refused() {
+    fn newer_or_missing_format_is_rejected() {
         let check = |format: Option<&'static str>| {
             let mut headers = MetadataMap::new();
             if let Some(format) = format {

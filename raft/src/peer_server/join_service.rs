@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tenure_places::{Bounds, Claim, Network, Place, Places};
+use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tenure_proto::internal::{
     ChallengeRequest, ChallengeResponse, JoinRequest, JoinResponse,
     join_service_server::JoinService,
@@ -16,32 +16,32 @@ use crate::limits::{FORMAT, JOIN_CALLS_MAX};
 
 pub(super) struct Service {
     handler: Arc<dyn PeerHandler>,
-    calls: Places<Network>,
+    calls: FairLimiter<ClientNetwork>,
 }
 
 impl Service {
     pub(super) fn new(handler: Arc<dyn PeerHandler>) -> Self {
         Self {
             handler,
-            calls: Places::new(Bounds::shared(JOIN_CALLS_MAX)),
+            calls: FairLimiter::new(SlotLimits::with_total(JOIN_CALLS_MAX)),
         }
     }
 
-    fn enter(&self, extensions: &Extensions) -> Result<Place<Network>, Status> {
+    fn acquire_slot(&self, extensions: &Extensions) -> Result<Slot<ClientNetwork>, Status> {
         let caller = extensions.get::<PeerCaller>();
-        let from = caller.map_or_else(Network::default, |caller| caller.from);
+        let from = caller.map_or_else(ClientNetwork::default, |caller| caller.from);
         // Members forward other nodes' requests, so they may use reserved capacity.
         let claim = match extensions.get::<PeerIdentity>() {
-            Some(_) => Claim::Any,
-            None => Claim::Common,
+            Some(_) => SlotClass::Unrestricted,
+            None => SlotClass::Common,
         };
-        self.calls.take(from, claim).map_err(|_| {
+        self.calls.acquire(from, claim).map_err(|_| {
             Status::resource_exhausted("too many nodes are joining at once; try again")
         })
     }
 }
 
-fn key_of(extensions: &Extensions) -> Result<Bytes, Status> {
+fn peer_key(extensions: &Extensions) -> Result<Bytes, Status> {
     match extensions.get::<PeerKey>() {
         Some(PeerKey(key)) => Ok(key.clone()),
         None => Err(Status::unauthenticated(
@@ -56,17 +56,17 @@ impl JoinService for Service {
         &self,
         request: Request<ChallengeRequest>,
     ) -> Result<Response<ChallengeResponse>, Status> {
-        let _entered = self.enter(request.extensions())?;
+        let _slot = self.acquire_slot(request.extensions())?;
         let challenge = self
             .handler
-            .challenge(key_of(request.extensions())?)
+            .challenge(peer_key(request.extensions())?)
             .await?;
         Ok(Response::new(challenge))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let _entered = self.enter(request.extensions())?;
-        let key = key_of(request.extensions())?;
+        let _slot = self.acquire_slot(request.extensions())?;
+        let key = peer_key(request.extensions())?;
         let member = request
             .extensions()
             .get::<PeerIdentity>()

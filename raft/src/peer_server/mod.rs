@@ -7,7 +7,7 @@ use std::{future::Future, io, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use openraft::Raft;
-use tenure_places::Network;
+use tenure_admission::ClientNetwork;
 use tenure_proto::internal::{
     ChallengeResponse, FollowerState, HandOverRequest, HandOverResponse, JoinRequest, JoinResponse,
     PeerStatusResponse, ReadIndexResponse, join_service_server::JoinServiceServer,
@@ -20,12 +20,12 @@ use tonic::{Status, service::Routes, transport::Server};
 
 use crate::{
     limits,
-    peers::{Peers, follow_refusals},
+    peers::{Peers, refresh_on_rejections},
     state::StateMachine,
     types::{LogId, NodeId, TypeConfig},
 };
 
-pub(crate) use self::{guard::says_removed, heartbeat::HEARTBEAT_HEADER};
+pub(crate) use self::{guard::reports_removal, heartbeat::HEARTBEAT_HEADER};
 pub use tonic::async_trait;
 
 mod accept;
@@ -58,7 +58,7 @@ pub(crate) struct PeerCaller {
     /// Its authenticated key.
     pub(crate) key: PeerKey,
     /// Its source network.
-    pub(crate) from: Network,
+    pub(crate) from: ClientNetwork,
 }
 
 /// The node's interface to the peer port's services.
@@ -150,18 +150,18 @@ pub async fn serve(
         .add_service(join)
         .serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned());
 
-    let ending = async {
+    let draining = async {
         shutdown.await;
         stop.cancel();
         tokio::time::sleep(Duration::from_millis(limits::PEER_DRAIN_MS)).await;
         // Inbound replication streams never finish on their own.
-        peers.inbound().cut_all();
+        peers.inbound().close_all();
         std::future::pending::<()>().await;
     };
     tokio::select! {
         served = serving => served?,
-        () = ending => {}
-        () = follow_refusals(peers.clone()) => {}
+        () = draining => {}
+        () = refresh_on_rejections(peers.clone()) => {}
     }
     Ok(())
 }

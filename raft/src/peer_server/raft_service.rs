@@ -15,7 +15,8 @@ use tenure_proto::internal::{
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use super::{
-    HEARTBEAT_HEADER, PeerHandler, PeerIdentity, PeerKey, RaftHandle, heartbeat, receive::Receiver,
+    HEARTBEAT_HEADER, PeerHandler, PeerIdentity, PeerKey, RaftHandle, heartbeat,
+    receive::SnapshotReceiver,
 };
 use crate::{
     codec::{CodecError, stored_membership_to_proto},
@@ -27,18 +28,18 @@ use crate::{
 pub(super) struct Service {
     handler: Arc<dyn PeerHandler>,
     peers: Peers,
-    receiver: Receiver,
+    receiver: SnapshotReceiver,
 }
 
 /// The member that made a request. It is rechecked for each message of a stream.
 #[derive(Clone)]
-pub(super) struct Caller {
+pub(super) struct CallingMember {
     peers: Peers,
     key: PeerKey,
     pub(super) node_id: NodeId,
 }
 
-impl Caller {
+impl CallingMember {
     /// Fails once the caller's key has left the membership.
     pub(super) fn check(&self) -> Result<(), Status> {
         if self.peers.member_by_key(&self.key.0) == Some(self.node_id) {
@@ -51,7 +52,7 @@ impl Caller {
     }
 
     /// Fails if `vote` is for another node.
-    pub(super) fn owns(&self, vote: &Vote) -> Result<(), Status> {
+    pub(super) fn check_owns_vote(&self, vote: &Vote) -> Result<(), Status> {
         if vote.leader_id.voted_for == self.node_id {
             Ok(())
         } else {
@@ -68,17 +69,17 @@ impl Service {
         Self {
             handler,
             peers,
-            receiver: Receiver::default(),
+            receiver: SnapshotReceiver::default(),
         }
     }
 
-    fn caller(&self, extensions: &Extensions) -> Result<Caller, Status> {
+    fn caller(&self, extensions: &Extensions) -> Result<CallingMember, Status> {
         // The guard has admitted the request, so both are present.
         match (
             extensions.get::<PeerIdentity>(),
             extensions.get::<PeerKey>(),
         ) {
-            (Some(identity), Some(key)) => Ok(Caller {
+            (Some(identity), Some(key)) => Ok(CallingMember {
                 peers: self.peers.clone(),
                 key: key.clone(),
                 node_id: identity.node_id,
@@ -101,7 +102,8 @@ impl Service {
             return Err(Status::unavailable("this node is temporarily not voting"));
         }
         let rpc = wire::vote_request_from_proto(request.get_ref()).map_err(invalid)?;
-        self.caller(request.extensions())?.owns(&rpc.vote)?;
+        self.caller(request.extensions())?
+            .check_owns_vote(&rpc.vote)?;
         Ok(rpc)
     }
 }
@@ -123,7 +125,7 @@ pub(super) fn stopped(error: impl std::fmt::Display) -> Status {
 /// `failure`.
 fn accepted_requests(
     inbound: Streaming<AppendRequest>,
-    caller: Caller,
+    caller: CallingMember,
     failure: tokio::sync::oneshot::Sender<Status>,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
     stream::unfold(Some((inbound, caller, failure)), |state| async move {
@@ -131,7 +133,7 @@ fn accepted_requests(
         let accept = |message: AppendRequest| {
             caller.check()?;
             let rpc = wire::append_request_from_proto(message).map_err(invalid)?;
-            caller.owns(&rpc.vote)?;
+            caller.check_owns_vote(&rpc.vote)?;
             if !rpc.vote.committed {
                 return Err(Status::invalid_argument("only a leader may append entries"));
             }
@@ -180,7 +182,7 @@ impl RaftService for Service {
                 .boxed()
         };
         let handler = Arc::clone(&self.handler);
-        let answers = results.map(move |result| match result {
+        let responses = results.map(move |result| match result {
             Ok(result) => Ok(AppendResponse {
                 follower: Some(handler.follower_state()),
                 ..wire::append_response_to_proto(&result)
@@ -189,7 +191,7 @@ impl RaftService for Service {
         });
         // Send the error after the responses to all accepted requests.
         let reason = stream::once(failed).filter_map(async |status| status.ok().map(Err));
-        Ok(Response::new(Box::pin(answers.chain(reason))))
+        Ok(Response::new(Box::pin(responses.chain(reason))))
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
@@ -212,7 +214,8 @@ impl RaftService for Service {
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         let rpc = wire::transfer_request_from_proto(request.get_ref()).map_err(invalid)?;
-        self.caller(request.extensions())?.owns(rpc.from_leader())?;
+        self.caller(request.extensions())?
+            .check_owns_vote(rpc.from_leader())?;
         let response = self
             .raft()?
             .handle_transfer_leader(rpc)
@@ -256,9 +259,9 @@ impl RaftService for Service {
         request: Request<PeerStatusRequest>,
     ) -> Result<Response<PeerStatusResponse>, Status> {
         let caller = self.caller(request.extensions())?.node_id;
-        let listens_at = &request.get_ref().peer_address;
-        if !listens_at.is_empty() {
-            self.peers.listens_at(caller, listens_at);
+        let peer_address = &request.get_ref().peer_address;
+        if !peer_address.is_empty() {
+            self.peers.record_address(caller, peer_address);
         }
         let mut status = self.handler.status().await;
         // Include the membership for members whose log is behind and may lack the leader.
@@ -267,7 +270,7 @@ impl RaftService for Service {
             let stored = metrics.borrow_watched().membership_config.clone();
             stored_membership_to_proto(&stored)
         });
-        status.found = self.peers.found();
+        status.found = self.peers.verified_addresses();
         Ok(Response::new(status))
     }
 

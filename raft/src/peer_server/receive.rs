@@ -15,18 +15,18 @@ use tonic::{Status, Streaming};
 
 use super::{
     RaftHandle,
-    raft_service::{Caller, invalid, stopped},
+    raft_service::{CallingMember, invalid, stopped},
 };
 use crate::{
     codec::{CodecError, check_format, snapshot_meta_from_proto, vote_from_proto},
     limits::SNAPSHOT_IDLE_MS,
-    snapshot::{Import, ImportError, SnapshotDir},
+    snapshot::{ImportError, SnapshotDir, SnapshotImport},
     types::{SnapshotMeta, TypeConfig, Vote},
 };
 
 /// Receives one snapshot at a time. A newer transfer cancels the current one.
 #[derive(Default)]
-pub(super) struct Receiver {
+pub(super) struct SnapshotReceiver {
     current: Mutex<Option<Transfer>>,
 }
 
@@ -35,7 +35,7 @@ struct Transfer {
     superseded: CancellationToken,
 }
 
-impl Receiver {
+impl SnapshotReceiver {
     /// Receives and installs a snapshot, and returns this node's vote. Returns early if that vote
     /// is higher than the sender's.
     pub(super) async fn receive(
@@ -43,7 +43,7 @@ impl Receiver {
         raft: &RaftHandle,
         data_dir: &Path,
         cluster_id: [u8; 16],
-        caller: &Caller,
+        caller: &CallingMember,
         mut chunks: Streaming<SnapshotChunk>,
     ) -> Result<Vote, Status> {
         let header = match next(&mut chunks, caller).await?.part {
@@ -55,7 +55,7 @@ impl Receiver {
             }
         };
         let (vote, meta) = check_header(&header, cluster_id, caller)?;
-        if let Some(higher) = refusal(raft, vote, &meta).await? {
+        if let Some(higher) = check_against_local_state(raft, vote, &meta).await? {
             return Ok(higher);
         }
         let superseded = self.begin(vote)?;
@@ -66,12 +66,12 @@ impl Receiver {
             }
         };
         // Check again, because the vote or commit index may have changed during the transfer.
-        match refusal(raft, vote, &meta).await {
+        match check_against_local_state(raft, vote, &meta).await {
             Ok(None) => {}
-            refused => {
+            rejected => {
                 // Discard the received files.
                 staged.snapshot.supersede();
-                return refused.map(|higher| higher.unwrap_or(vote));
+                return rejected.map(|higher| higher.unwrap_or(vote));
             }
         }
         let response = raft
@@ -104,7 +104,7 @@ impl Receiver {
 /// Returns the next chunk. Fails after the idle timeout, or if the caller is no longer a member.
 async fn next(
     chunks: &mut Streaming<SnapshotChunk>,
-    caller: &Caller,
+    caller: &CallingMember,
 ) -> Result<SnapshotChunk, Status> {
     let limit = Duration::from_millis(SNAPSHOT_IDLE_MS);
     let chunk = timeout(limit, chunks.message())
@@ -118,7 +118,7 @@ async fn next(
 fn check_header(
     header: &SnapshotHeader,
     cluster_id: [u8; 16],
-    caller: &Caller,
+    caller: &CallingMember,
 ) -> Result<(Vote, SnapshotMeta), Status> {
     check_format("snapshot", header.format).map_err(invalid)?;
     if header.cluster_id.as_ref() != cluster_id.as_slice() {
@@ -132,7 +132,7 @@ fn check_header(
         .map(vote_from_proto)
         .ok_or(CodecError::Missing { what: "vote" })
         .map_err(invalid)?;
-    caller.owns(&vote)?;
+    caller.check_owns_vote(&vote)?;
     let meta = snapshot_meta_from_proto(header).map_err(invalid)?;
     let covers_nothing = meta.last_log_id.is_none();
     let beyond_its_leader = meta
@@ -148,7 +148,7 @@ fn check_header(
 
 /// Returns this node's vote if it is higher than the sender's. Fails if the snapshot conflicts with
 /// locally committed entries.
-async fn refusal(
+async fn check_against_local_state(
     raft: &RaftHandle,
     vote: Vote,
     meta: &SnapshotMeta,
@@ -177,36 +177,41 @@ async fn stage(
     cluster_id: [u8; 16],
     header: SnapshotHeader,
     mut chunks: Streaming<SnapshotChunk>,
-    caller: &Caller,
+    caller: &CallingMember,
 ) -> Result<StagedSnapshot, Status> {
     let data_dir = data_dir.to_owned();
     let begun =
-        tokio::task::spawn_blocking(move || Import::begin(&data_dir, cluster_id, &header)).await;
+        tokio::task::spawn_blocking(move || SnapshotImport::begin(&data_dir, cluster_id, &header))
+            .await;
     let import = begun
         .map_err(|_| Status::internal("the snapshot import task failed"))?
-        .map_err(refused)?;
+        .map_err(import_error_status)?;
     let mut incoming = Incoming(Some(import));
     loop {
         let chunk = next(&mut chunks, caller).await?;
         let last = matches!(chunk.part, Some(Part::End(_)));
-        incoming.import()?.push(chunk).await.map_err(refused)?;
+        incoming
+            .import()?
+            .push(chunk)
+            .await
+            .map_err(import_error_status)?;
         if last {
             break;
         }
     }
-    let import = incoming.0.take().ok_or_else(given_up)?;
-    let (_, meta, snapshot) = import.finish().await.map_err(refused)?;
+    let import = incoming.0.take().ok_or_else(abandoned)?;
+    let (_, meta, snapshot) = import.finish().await.map_err(import_error_status)?;
     Ok(Snapshot { meta, snapshot })
 }
 
 type StagedSnapshot = SnapshotOf<TypeConfig, SnapshotDir>;
 
 /// An import in progress. If the transfer fails, its files are removed on a blocking thread.
-struct Incoming(Option<Import>);
+struct Incoming(Option<SnapshotImport>);
 
 impl Incoming {
-    fn import(&mut self) -> Result<&mut Import, Status> {
-        self.0.as_mut().ok_or_else(given_up)
+    fn import(&mut self) -> Result<&mut SnapshotImport, Status> {
+        self.0.as_mut().ok_or_else(abandoned)
     }
 }
 
@@ -218,11 +223,11 @@ impl Drop for Incoming {
     }
 }
 
-fn given_up() -> Status {
+fn abandoned() -> Status {
     Status::internal("the snapshot import was abandoned")
 }
 
-fn refused(error: ImportError) -> Status {
+fn import_error_status(error: ImportError) -> Status {
     tracing::warn!(%error, "failed to receive a snapshot");
     match error {
         ImportError::OtherCluster => Status::failed_precondition(error.to_string()),

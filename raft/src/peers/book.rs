@@ -20,14 +20,14 @@ pub(super) struct AddressBook(Arc<Mutex<HashMap<Bytes, Hints>>>);
 struct Hints {
     /// Addresses at which the member authenticated, or that it reported over an authenticated
     /// connection. Newest first.
-    proven: Vec<String>,
+    verified: Vec<String>,
     /// Addresses reported by other members.
-    heard: Vec<String>,
+    reported: Vec<String>,
 }
 
 /// Returns whether `text` is a valid node name or address: 1 to [`NODE_ADDRESS_BYTES_MAX`]
 /// printable ASCII characters without spaces.
-pub(crate) fn is_word(text: &str) -> bool {
+pub(crate) fn is_valid_name_or_address(text: &str) -> bool {
     let fits = (1..=NODE_ADDRESS_BYTES_MAX).contains(&text.len());
     fits && text.chars().all(|c| c.is_ascii_graphic())
 }
@@ -43,7 +43,7 @@ impl AddressBook {
     /// Records a successful connection, so that `address` is tried first next time.
     pub(super) fn reached(&self, key: &Bytes, address: &str) {
         let mut book = lock(&self.0);
-        put_first(&mut book.entry(key.clone()).or_default().proven, address);
+        put_first(&mut book.entry(key.clone()).or_default().verified, address);
     }
 
     /// Records an address that the holder of `key` reported or was found at, and returns whether it
@@ -52,46 +52,47 @@ impl AddressBook {
     pub(super) fn add(&self, key: &Bytes, address: &str) -> bool {
         let mut book = lock(&self.0);
         let hints = book.entry(key.clone()).or_default();
-        let is_new = is_word(address) && !hints.proven.iter().any(|known| known == address);
+        let is_new = is_valid_name_or_address(address)
+            && !hints.verified.iter().any(|known| known == address);
         if is_new {
-            put_first(&mut hints.proven, address);
+            put_first(&mut hints.verified, address);
         }
         is_new
     }
 
     /// Records an address that another member reported for the holder of `key`.
-    pub(super) fn heard(&self, key: &Bytes, address: &str) {
-        if !is_word(address) {
+    pub(super) fn add_reported(&self, key: &Bytes, address: &str) {
+        if !is_valid_name_or_address(address) {
             return;
         }
         let mut book = lock(&self.0);
         let hints = book.entry(key.clone()).or_default();
-        put_first(&mut hints.heard, address);
+        put_first(&mut hints.reported, address);
     }
 
     /// Returns the most recently verified address for `key`.
-    pub(super) fn proven(&self, key: &Bytes) -> Option<String> {
-        lock(&self.0).get(key)?.proven.first().cloned()
+    pub(super) fn last_verified(&self, key: &Bytes) -> Option<String> {
+        lock(&self.0).get(key)?.verified.first().cloned()
     }
 
     /// Returns all candidate addresses for `key`, most likely first. `listed` is the one in the
     /// membership.
-    pub(super) fn places(&self, key: &Bytes, listed: &str) -> Vec<String> {
+    pub(super) fn candidates(&self, key: &Bytes, listed: &str) -> Vec<String> {
         let book = lock(&self.0);
         let hints = book.get(key);
-        let proven = hints.iter().flat_map(|hints| &hints.proven);
-        let heard = hints.iter().flat_map(|hints| &hints.heard);
-        let mut places: Vec<String> = Vec::new();
-        for place in proven
+        let verified = hints.iter().flat_map(|hints| &hints.verified);
+        let reported = hints.iter().flat_map(|hints| &hints.reported);
+        let mut candidates: Vec<String> = Vec::new();
+        for candidate in verified
             .map(String::as_str)
             .chain([listed])
-            .chain(heard.map(String::as_str))
+            .chain(reported.map(String::as_str))
         {
-            if !places.iter().any(|known| known == place) {
-                places.push(place.to_owned());
+            if !candidates.iter().any(|known| known == candidate) {
+                candidates.push(candidate.to_owned());
             }
         }
-        places
+        candidates
     }
 
     /// Removes the keys for which `keep` returns `false`.
@@ -107,32 +108,35 @@ mod tests {
     const KEY: Bytes = Bytes::from_static(b"key");
 
     #[test]
-    fn what_is_proven_comes_first_and_hearsay_last() {
+    fn verified_addresses_come_before_reported_ones() {
         let book = AddressBook::default();
-        assert_eq!(book.places(&KEY, "listed:1"), ["listed:1"]);
-        book.heard(&KEY, "heard:1");
+        assert_eq!(book.candidates(&KEY, "listed:1"), ["listed:1"]);
+        book.add_reported(&KEY, "heard:1");
         assert!(book.add(&KEY, "old:1"));
         assert!(book.add(&KEY, "new:1"));
         assert!(!book.add(&KEY, "old:1"), "already known");
-        let places = book.places(&KEY, "listed:1");
-        assert_eq!(places, ["new:1", "old:1", "listed:1", "heard:1"]);
-        assert_eq!(book.places(&KEY, "old:1"), ["new:1", "old:1", "heard:1"]);
-        assert_eq!(book.proven(&KEY).as_deref(), Some("new:1"));
+        let candidates = book.candidates(&KEY, "listed:1");
+        assert_eq!(candidates, ["new:1", "old:1", "listed:1", "heard:1"]);
+        assert_eq!(
+            book.candidates(&KEY, "old:1"),
+            ["new:1", "old:1", "heard:1"]
+        );
+        assert_eq!(book.last_verified(&KEY).as_deref(), Some("new:1"));
         book.reached(&KEY, "old:1");
-        assert_eq!(book.proven(&KEY).as_deref(), Some("old:1"));
+        assert_eq!(book.last_verified(&KEY).as_deref(), Some("old:1"));
         book.retain(|_| false);
-        assert_eq!(book.places(&KEY, "listed:1"), ["listed:1"]);
+        assert_eq!(book.candidates(&KEY, "listed:1"), ["listed:1"]);
     }
 
     #[test]
-    fn it_is_bounded_and_takes_no_garbage() {
+    fn book_is_bounded_and_rejects_invalid_addresses() {
         let book = AddressBook::default();
         for port in 0..1_000 {
             book.add(&KEY, &format!("found:{port}"));
-            book.heard(&KEY, &format!("heard:{port}"));
+            book.add_reported(&KEY, &format!("heard:{port}"));
         }
         assert_eq!(
-            book.places(&KEY, "listed:1").len(),
+            book.candidates(&KEY, "listed:1").len(),
             2 * PEER_ADDRESSES_MAX + 1
         );
         let long = "x".repeat(NODE_ADDRESS_BYTES_MAX + 1);

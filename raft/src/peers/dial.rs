@@ -23,7 +23,7 @@ const ORIGIN: &str = "http://tenure-peer";
 
 /// The destination of a channel.
 #[derive(Clone)]
-pub(super) enum Place {
+pub(super) enum DialTarget {
     /// A fixed address.
     Address(Arc<str>),
     /// A member, at any address in the address book or the membership.
@@ -34,7 +34,7 @@ pub(super) enum Place {
     },
 }
 
-impl Place {
+impl DialTarget {
     async fn connect(&self, config: Arc<ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
         match self {
             Self::Address(address) => connect(address, config).await,
@@ -43,8 +43,8 @@ impl Place {
                 public_key,
                 listed,
             } => {
-                let places = book.places(public_key, listed);
-                let (stream, at) = connect_to_any(places, config).await?;
+                let addresses = book.candidates(public_key, listed);
+                let (stream, at) = connect_to_any(addresses, config).await?;
                 book.reached(public_key, &at);
                 Ok(stream)
             }
@@ -53,7 +53,7 @@ impl Place {
 }
 
 /// Returns a channel that connects on first use.
-pub(super) fn lazy_channel(place: Place, config: Arc<ClientConfig>, lane: Lane) -> Channel {
+pub(super) fn lazy_channel(target: DialTarget, config: Arc<ClientConfig>, lane: Lane) -> Channel {
     let keepalive_timeout_ms = match lane {
         Lane::Calls => limits::PEER_KEEPALIVE_TIMEOUT_MS,
         Lane::Forward | Lane::Log | Lane::Snapshot => limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS,
@@ -66,8 +66,8 @@ pub(super) fn lazy_channel(place: Place, config: Arc<ClientConfig>, lane: Lane) 
         .initial_connection_window_size(limits::PEER_CONNECTION_WINDOW_BYTES)
         .http2_max_header_list_size(limits::PEER_HEADER_LIST_BYTES_MAX)
         .connect_with_connector_lazy(service_fn(move |_: Uri| {
-            let (place, config) = (place.clone(), config.clone());
-            async move { place.connect(config).await.map(TokioIo::new) }
+            let (target, config) = (target.clone(), config.clone());
+            async move { target.connect(config).await.map(TokioIo::new) }
         }))
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn probe(address: &str, config: Arc<ClientConfig>) -> io::Resul
         .peer_certificates()
         .and_then(<[_]>::first)
         .ok_or_else(|| io::Error::other("the peer presented no certificate"))?;
-    tls::public_key_of(certificate).map_err(io::Error::other)
+    tls::certificate_public_key(certificate).map_err(io::Error::other)
 }
 
 /// Connects to the first address that presents the pinned key. The next address is tried when an
@@ -89,20 +89,20 @@ async fn connect_to_any(
     config: Arc<ClientConfig>,
 ) -> io::Result<(TlsStream<TcpStream>, String)> {
     let mut rest = addresses.into_iter();
-    let mut tries = FuturesUnordered::new();
+    let mut attempts = FuturesUnordered::new();
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     loop {
         match rest.next() {
             Some(address) => {
                 let config = Arc::clone(&config);
-                tries.push(async move { (connect(&address, config).await, address) });
+                attempts.push(async move { (connect(&address, config).await, address) });
             }
-            None if tries.is_empty() => return Err(failure),
+            None if attempts.is_empty() => return Err(failure),
             None => {}
         }
         let pause = Duration::from_millis(limits::PEER_NEXT_ADDRESS_MS);
         tokio::select! {
-            Some((tried, address)) = tries.next() => match tried {
+            Some((result, address)) = attempts.next() => match result {
                 Ok(stream) => return Ok((stream, address)),
                 Err(error) => failure = error,
             },
@@ -115,12 +115,12 @@ async fn connect(address: &str, config: Arc<ClientConfig>) -> io::Result<TlsStre
     let limit = Duration::from_millis(limits::PEER_CONNECT_TIMEOUT_MS);
     let connecting = async {
         let tcp = TcpStream::connect(address).await?;
-        tune(&tcp)?;
+        configure_socket(&tcp)?;
         let name = ServerName::try_from(tls::SERVER_NAME).map_err(io::Error::other)?;
         TlsConnector::from(config)
             .connect(name, tcp)
             .await
-            .map_err(tls::explain)
+            .map_err(tls::explain_handshake_error)
     };
     timeout(limit, connecting)
         .await
@@ -128,7 +128,7 @@ async fn connect(address: &str, config: Arc<ClientConfig>) -> io::Result<TlsStre
 }
 
 /// Disables Nagle's algorithm, and sets a short timeout for unacknowledged data.
-pub(crate) fn tune(tcp: &TcpStream) -> io::Result<()> {
+pub(crate) fn configure_socket(tcp: &TcpStream) -> io::Result<()> {
     tcp.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(tcp, limits::PEER_KEEPALIVE_TIMEOUT_MS as u32)?;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tenure_places::Network;
+use tenure_admission::ClientNetwork;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +25,7 @@ pub(crate) struct Inbound {
     next: AtomicU64,
     connections: Mutex<HashMap<u64, Connection>>,
     /// The network that each member last connected from.
-    networks: Mutex<HashMap<NodeId, Network>>,
+    networks: Mutex<HashMap<NodeId, ClientNetwork>>,
     disconnects: broadcast::Sender<NodeId>,
 }
 
@@ -33,7 +33,7 @@ struct Connection {
     public_key: Bytes,
     /// The member that held the key when the connection was accepted.
     member: Option<NodeId>,
-    cut: CancellationToken,
+    close_signal: CancellationToken,
 }
 
 /// The result of admitting a connection.
@@ -47,7 +47,7 @@ pub(crate) enum Admission {
 pub(crate) struct InboundSlot {
     inbound: Arc<Inbound>,
     id: u64,
-    cut: CancellationToken,
+    close_signal: CancellationToken,
 }
 
 impl Default for Inbound {
@@ -67,7 +67,7 @@ impl Inbound {
         self: &Arc<Self>,
         public_key: &Bytes,
         member: Option<NodeId>,
-        from: Network,
+        from: ClientNetwork,
     ) -> Admission {
         if let Some(member) = member {
             lock(&self.networks).insert(member, from);
@@ -78,45 +78,45 @@ impl Inbound {
             return Admission::Full;
         }
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let cut = CancellationToken::new();
+        let close_signal = CancellationToken::new();
         connections.insert(
             id,
             Connection {
                 public_key: public_key.clone(),
                 member,
-                cut: cut.clone(),
+                close_signal: close_signal.clone(),
             },
         );
         Admission::Admitted(InboundSlot {
             inbound: self.clone(),
             id,
-            cut,
+            close_signal,
         })
     }
 
     /// Returns whether a member has connected from `network`.
-    pub(crate) fn knows(&self, network: Network) -> bool {
+    pub(crate) fn is_member_network(&self, network: ClientNetwork) -> bool {
         lock(&self.networks).values().any(|known| *known == network)
     }
 
     /// Forgets the networks of nodes that are no longer members.
-    pub(super) fn know_only(&self, is_member: impl Fn(NodeId) -> bool) {
+    pub(super) fn retain_networks(&self, is_member: impl Fn(NodeId) -> bool) {
         lock(&self.networks).retain(|id, _| is_member(*id));
     }
 
     /// Closes all connections of a key.
-    pub(super) fn cut(&self, public_key: &Bytes) {
+    pub(super) fn close(&self, public_key: &Bytes) {
         for connection in lock(&self.connections).values() {
             if connection.public_key == *public_key {
-                connection.cut.cancel();
+                connection.close_signal.cancel();
             }
         }
     }
 
     /// Closes all connections.
-    pub(crate) fn cut_all(&self) {
+    pub(crate) fn close_all(&self) {
         for connection in lock(&self.connections).values() {
-            connection.cut.cancel();
+            connection.close_signal.cancel();
         }
     }
 
@@ -127,15 +127,15 @@ impl Inbound {
 
 impl InboundSlot {
     /// Returns a token that is cancelled when the connection must close.
-    pub(crate) fn cut(&self) -> &CancellationToken {
-        &self.cut
+    pub(crate) fn close_signal(&self) -> &CancellationToken {
+        &self.close_signal
     }
 }
 
 impl Drop for InboundSlot {
     fn drop(&mut self) {
         // Wake any task that is waiting to close this connection.
-        self.cut.cancel();
+        self.close_signal.cancel();
         let mut connections = lock(&self.inbound.connections);
         let Some(Connection {
             member: Some(member),

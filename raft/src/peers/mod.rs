@@ -31,15 +31,15 @@ mod stamp;
 mod trust;
 
 use book::AddressBook;
-pub(crate) use book::is_word;
-use dial::Place;
-pub(crate) use dial::tune;
+pub(crate) use book::is_valid_name_or_address;
+use dial::DialTarget;
+pub(crate) use dial::configure_socket;
 pub(crate) use inbound::{Admission, Inbound, InboundSlot};
 pub(crate) use progress::Progress;
-pub(crate) use refresh::follow_refusals;
+pub(crate) use refresh::refresh_on_rejections;
 pub use stamp::Stamp;
 pub(crate) use stamp::{CLUSTER_HEADER, FORMAT_HEADER};
-use trust::{Knowledge, Trust, members_of};
+use trust::{MembershipSources, TrustStore, collect_members};
 
 /// A channel to a peer. It connects on first use, reconnects after a failure, and adds the cluster
 /// ID and protocol version to each call.
@@ -97,12 +97,12 @@ struct Shared {
     own_key: Bytes,
     tls: TlsContext,
     cluster_id: Arc<ArcSwapOption<[u8; 16]>>,
-    knowledge: Mutex<Knowledge>,
-    trust: ArcSwap<Trust>,
+    sources: Mutex<MembershipSources>,
+    trust: ArcSwap<TrustStore>,
     book: AddressBook,
     links: Mutex<HashMap<(NodeId, Lane), Link>>,
     inbound: Arc<Inbound>,
-    refusals: watch::Sender<u64>,
+    rejections: watch::Sender<u64>,
     progress: Progress,
 }
 
@@ -133,12 +133,12 @@ impl Peers {
                 own_key: key.public_key(),
                 tls: TlsContext::new(&key, &options)?,
                 cluster_id: Arc::default(),
-                knowledge: Mutex::default(),
+                sources: Mutex::default(),
                 trust: ArcSwap::default(),
                 book: AddressBook::default(),
                 links: Mutex::default(),
                 inbound: Arc::default(),
-                refusals: watch::Sender::new(0),
+                rejections: watch::Sender::new(0),
                 progress: Progress::default(),
             }),
         })
@@ -162,7 +162,7 @@ impl Peers {
     /// Replaces the known members with those from a join response, until the local log has a
     /// membership. See [`Peers::follow`].
     pub fn update(&self, members: &BTreeMap<NodeId, Member>) {
-        self.learn(|knowledge, own_key| knowledge.set_own(members.clone(), None, own_key));
+        self.update_trust(|sources, own_key| sources.set_own(members.clone(), None, own_key));
     }
 
     /// Adopts the membership in the local log. Only its keys are trusted from now on, plus those of
@@ -173,34 +173,34 @@ impl Peers {
     ///
     /// If two nodes have the same key, it identifies the one with the higher ID.
     pub fn follow(&self, stored: &StoredMembership) {
-        let members = members_of(stored);
-        self.learn(|knowledge, own_key| {
-            knowledge.set_own(members, *stored.log_id(), own_key);
+        let members = collect_members(stored);
+        self.update_trust(|sources, own_key| {
+            sources.set_own(members, *stored.log_id(), own_key);
         });
     }
 
     /// Merges a membership reported by another member. Returns whether it was newer.
-    fn hear(&self, stored: &StoredMembership) -> bool {
-        self.learn(|knowledge, own_key| knowledge.hear(stored, own_key))
+    fn merge_reported(&self, stored: &StoredMembership) -> bool {
+        self.update_trust(|sources, own_key| sources.set_reported(stored, own_key))
     }
 
-    fn learn<T>(&self, change: impl FnOnce(&mut Knowledge, &[u8]) -> T) -> T {
-        let mut knowledge = lock(&self.shared.knowledge);
-        let changed = change(&mut knowledge, &self.shared.own_key);
-        let now = Arc::new(knowledge.trust());
+    fn update_trust<T>(&self, change: impl FnOnce(&mut MembershipSources, &[u8]) -> T) -> T {
+        let mut sources = lock(&self.shared.sources);
+        let changed = change(&mut sources, &self.shared.own_key);
+        let now = Arc::new(sources.trust());
         let before = self.shared.trust.swap(now.clone());
         lock(&self.shared.links).retain(|(id, _), link| {
             let member = now.members.get(id);
-            member.is_some_and(|member| link.leads_to(member))
+            member.is_some_and(|member| link.matches_member(member))
         });
         let inbound = &self.shared.inbound;
-        inbound.know_only(|id| now.members.contains_key(&id));
+        inbound.retain_networks(|id| now.members.contains_key(&id));
         self.progress().retain(|id| now.members.contains_key(&id));
         self.shared.book.retain(|key| now.by_key.contains_key(key));
         for (key, id) in &before.by_key {
             // Also reconnect a key that moved to another ID, because open streams carry the old ID.
             if now.by_key.get(key) != Some(id) {
-                inbound.cut(key);
+                inbound.close(key);
             }
         }
         changed
@@ -265,7 +265,7 @@ impl Peers {
             .or(fallback)
             .ok_or(PeerError::Unknown(id))?;
         if let Some(link) = links.get(&(id, lane))
-            && link.leads_to(member)
+            && link.matches_member(member)
         {
             return Ok(link.channel.clone());
         }
@@ -273,13 +273,13 @@ impl Peers {
             .shared
             .tls
             .client(Pin::Key(member.public_key.clone()))?;
-        let place = Place::Member {
+        let target = DialTarget::Member {
             book: self.shared.book.clone(),
             public_key: member.public_key.clone(),
             listed: member.peer_address.as_str().into(),
         };
         let channel =
-            InterceptedService::new(dial::lazy_channel(place, config, lane), self.stamp());
+            InterceptedService::new(dial::lazy_channel(target, config, lane), self.stamp());
         let link = Link {
             address: member.peer_address.clone(),
             public_key: member.public_key.clone(),
@@ -307,12 +307,12 @@ impl Peers {
                 source,
             })?;
         let config = self.shared.tls.client(Pin::Key(public_key.clone()))?;
-        let channel = dial::lazy_channel(Place::Address(address.into()), config, Lane::Calls);
+        let channel = dial::lazy_channel(DialTarget::Address(address.into()), config, Lane::Calls);
         Ok((InterceptedService::new(channel, self.stamp()), public_key))
     }
 
     /// Records an address that a member reported itself or was found at.
-    pub(crate) fn listens_at(&self, id: NodeId, address: &str) {
+    pub(crate) fn record_address(&self, id: NodeId, address: &str) {
         let Some(member) = self.member(id) else {
             return;
         };
@@ -328,30 +328,32 @@ impl Peers {
     }
 
     /// Records member addresses that another member reported.
-    pub(crate) fn hear_of(&self, addresses: &[PeerAddress]) {
-        for told in addresses {
-            if self.member_by_key(&told.public_key).is_some() {
-                self.shared.book.heard(&told.public_key, &told.address);
+    pub(crate) fn record_address_hints(&self, addresses: &[PeerAddress]) {
+        for hint in addresses {
+            if self.member_by_key(&hint.public_key).is_some() {
+                self.shared
+                    .book
+                    .add_reported(&hint.public_key, &hint.address);
             }
         }
     }
 
     /// Returns the addresses at which this node has verified other members, to share with its
     /// peers.
-    pub(crate) fn found(&self) -> Vec<PeerAddress> {
+    pub(crate) fn verified_addresses(&self) -> Vec<PeerAddress> {
         let trust = self.shared.trust.load();
         let keys = trust.by_key.keys();
         let found = keys.filter_map(|key| {
             Some(PeerAddress {
                 public_key: key.clone(),
-                address: self.shared.book.proven(key)?,
+                address: self.shared.book.last_verified(key)?,
             })
         });
         found.collect()
     }
 
     /// Connects to `address`, and records it if a member is there.
-    pub(crate) async fn look_at(&self, address: &str) {
+    pub(crate) async fn probe_address(&self, address: &str) {
         let Ok(config) = self.shared.tls.client(Pin::Any) else {
             return;
         };
@@ -359,14 +361,14 @@ impl Peers {
             return;
         };
         match self.member_by_key(&key) {
-            Some(id) if key != self.shared.own_key => self.listens_at(id, address),
+            Some(id) if key != self.shared.own_key => self.record_address(id, address),
             _ => {}
         }
     }
 
     /// Subscribes to the number of calls rejected because their key is not in the membership.
-    pub fn refusals(&self) -> watch::Receiver<u64> {
-        self.shared.refusals.subscribe()
+    pub fn rejections(&self) -> watch::Receiver<u64> {
+        self.shared.rejections.subscribe()
     }
 
     /// Subscribes to the IDs of members whose last inbound connection has closed. This reveals a
@@ -375,8 +377,8 @@ impl Peers {
         self.shared.inbound.disconnects()
     }
 
-    pub(crate) fn note_refusal(&self) {
-        self.shared.refusals.send_modify(|count| *count += 1);
+    pub(crate) fn record_rejection(&self) {
+        self.shared.rejections.send_modify(|count| *count += 1);
     }
 
     pub(crate) fn progress(&self) -> &Progress {
@@ -397,7 +399,7 @@ impl Peers {
 }
 
 impl Link {
-    fn leads_to(&self, member: &Member) -> bool {
+    fn matches_member(&self, member: &Member) -> bool {
         self.address == member.peer_address && self.public_key == member.public_key
     }
 }

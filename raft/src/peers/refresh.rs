@@ -11,25 +11,28 @@ use tokio::time::{sleep, timeout};
 use super::Peers;
 use crate::{
     codec::stored_membership_from_proto,
-    limits::{MEMBERSHIP_ASK_INTERVAL_MS, PEER_CONNECT_TIMEOUT_MS},
+    limits::{MEMBERSHIP_QUERY_INTERVAL_MS, PEER_CONNECT_TIMEOUT_MS},
     types::{NodeId, StoredMembership},
 };
 
 /// Refreshes the membership after rejected calls, at most once per interval. Runs as long as the
 /// peer port is served.
-pub(crate) async fn follow_refusals(peers: Peers) {
-    let mut refusals = peers.refusals();
-    while refusals.changed().await.is_ok() {
-        refusals.borrow_and_update();
-        ask_members(&peers).await;
-        sleep(Duration::from_millis(MEMBERSHIP_ASK_INTERVAL_MS)).await;
+pub(crate) async fn refresh_on_rejections(peers: Peers) {
+    let mut rejections = peers.rejections();
+    while rejections.changed().await.is_ok() {
+        rejections.borrow_and_update();
+        refresh_membership(&peers).await;
+        sleep(Duration::from_millis(MEMBERSHIP_QUERY_INTERVAL_MS)).await;
     }
 }
 
-async fn ask_members(peers: &Peers) {
-    let answers = peers.others().into_iter().map(|id| ask(peers, id));
-    for stored in join_all(answers).await.into_iter().flatten() {
-        if peers.hear(&stored) {
+async fn refresh_membership(peers: &Peers) {
+    let requests = peers
+        .others()
+        .into_iter()
+        .map(|id| fetch_membership(peers, id));
+    for stored in join_all(requests).await.into_iter().flatten() {
+        if peers.merge_reported(&stored) {
             tracing::info!(
                 at = ?stored.log_id(),
                 "a peer reported a membership that is newer than the local log's"
@@ -38,7 +41,7 @@ async fn ask_members(peers: &Peers) {
     }
 }
 
-async fn ask(peers: &Peers, id: NodeId) -> Option<StoredMembership> {
+async fn fetch_membership(peers: &Peers, id: NodeId) -> Option<StoredMembership> {
     let mut client = peers.raft_client(id).ok()?;
     let limit = Duration::from_millis(PEER_CONNECT_TIMEOUT_MS);
     let status = timeout(limit, client.status(PeerStatusRequest::default())).await;

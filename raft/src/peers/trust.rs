@@ -15,55 +15,56 @@ type Members = BTreeMap<NodeId, Member>;
 
 /// The memberships that this node knows: its own, and a newer one reported by a peer.
 #[derive(Default)]
-pub(super) struct Knowledge {
+pub(super) struct MembershipSources {
     own: Members,
     own_at: Option<LogId>,
-    heard: Option<(LogId, Members)>,
+    reported: Option<(LogId, Members)>,
 }
 
 /// The members and their keys.
 #[derive(Default)]
-pub(super) struct Trust {
+pub(super) struct TrustStore {
     pub(super) members: Members,
     pub(super) by_key: HashMap<Bytes, NodeId>,
 }
 
-impl Knowledge {
+impl MembershipSources {
     /// Sets the membership from the local log, or from a join response (with no log ID).
     ///
     /// Once this node has been in a membership, memberships without it are ignored. A new node
     /// replays old memberships while it catches up, and those may not include the current leader. A
     /// removed node has nothing left to protect.
     pub(super) fn set_own(&mut self, members: Members, at: Option<LogId>, own_key: &[u8]) {
-        if holds(&self.own, own_key) && !holds(&members, own_key) {
+        if contains_key(&self.own, own_key) && !contains_key(&members, own_key) {
             tracing::debug!("ignoring a membership that does not include this node");
             return;
         }
         self.own = members;
         self.own_at = at;
-        self.heard.take_if(|(heard_at, _)| Some(*heard_at) <= at);
+        self.reported
+            .take_if(|(reported_at, _)| Some(*reported_at) <= at);
     }
 
     /// Accepts a membership from another member, if it is the newest known one and includes this
     /// node.
-    pub(super) fn hear(&mut self, stored: &StoredMembership, own_key: &[u8]) -> bool {
+    pub(super) fn set_reported(&mut self, stored: &StoredMembership, own_key: &[u8]) -> bool {
         let Some(at) = *stored.log_id() else {
             return false;
         };
-        let newest = self.own_at.max(self.heard.as_ref().map(|(at, _)| *at));
-        let members = members_of(stored);
-        if Some(at) <= newest || !holds(&members, own_key) {
+        let newest = self.own_at.max(self.reported.as_ref().map(|(at, _)| *at));
+        let members = collect_members(stored);
+        if Some(at) <= newest || !contains_key(&members, own_key) {
             return false;
         }
-        self.heard = Some((at, members));
+        self.reported = Some((at, members));
         true
     }
 
-    pub(super) fn trust(&self) -> Trust {
-        let mut trust = Trust::default();
-        let heard = self.heard.iter().map(|(_, members)| members);
+    pub(super) fn trust(&self) -> TrustStore {
+        let mut trust = TrustStore::default();
+        let reported = self.reported.iter().map(|(_, members)| members);
         // The reported membership is newer, so its addresses take precedence.
-        for (id, member) in std::iter::once(&self.own).chain(heard).flatten() {
+        for (id, member) in std::iter::once(&self.own).chain(reported).flatten() {
             if !member.public_key.is_empty() {
                 trust.by_key.insert(member.public_key.clone(), *id);
             }
@@ -73,7 +74,7 @@ impl Knowledge {
     }
 }
 
-pub(super) fn members_of(stored: &StoredMembership) -> Members {
+pub(super) fn collect_members(stored: &StoredMembership) -> Members {
     stored
         .membership()
         .nodes()
@@ -81,7 +82,7 @@ pub(super) fn members_of(stored: &StoredMembership) -> Members {
         .collect()
 }
 
-fn holds(members: &Members, key: &[u8]) -> bool {
+fn contains_key(members: &Members, key: &[u8]) -> bool {
     members.values().any(|member| member.public_key == key)
 }
 
@@ -118,53 +119,56 @@ mod tests {
         )
     }
 
-    fn trusted(knowledge: &Knowledge) -> Vec<NodeId> {
-        let mut ids: Vec<_> = knowledge.trust().by_key.into_values().collect();
+    fn trusted(sources: &MembershipSources) -> Vec<NodeId> {
+        let mut ids: Vec<_> = sources.trust().by_key.into_values().collect();
         ids.sort_unstable();
         ids
     }
 
     #[test]
-    fn the_own_log_adds_and_removes() {
-        let mut knowledge = Knowledge::default();
-        assert!(trusted(&knowledge).is_empty());
-        knowledge.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
-        knowledge.set_own(members(&[2, 3, 4]), Some(at(2)), OWN);
-        assert_eq!(trusted(&knowledge), [2, 3, 4]);
+    fn local_log_adds_and_removes_members() {
+        let mut sources = MembershipSources::default();
+        assert!(trusted(&sources).is_empty());
+        sources.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
+        sources.set_own(members(&[2, 3, 4]), Some(at(2)), OWN);
+        assert_eq!(trusted(&sources), [2, 3, 4]);
         // An uncommitted entry is truncated.
-        knowledge.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
-        assert_eq!(trusted(&knowledge), [1, 2, 3]);
+        sources.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
+        assert_eq!(trusted(&sources), [1, 2, 3]);
     }
 
     #[test]
-    fn memberships_from_before_the_own_entry_are_passed_over() {
-        let mut knowledge = Knowledge::default();
-        knowledge.set_own(members(&[1, 2, 3]), None, OWN);
-        knowledge.set_own(members(&[1]), Some(at(0)), OWN);
-        assert_eq!(trusted(&knowledge), [1, 2, 3]);
-        knowledge.set_own(members(&[2, 3]), Some(at(9)), OWN);
-        assert_eq!(trusted(&knowledge), [2, 3]);
+    fn memberships_from_before_the_join_are_ignored() {
+        let mut sources = MembershipSources::default();
+        sources.set_own(members(&[1, 2, 3]), None, OWN);
+        sources.set_own(members(&[1]), Some(at(0)), OWN);
+        assert_eq!(trusted(&sources), [1, 2, 3]);
+        sources.set_own(members(&[2, 3]), Some(at(9)), OWN);
+        assert_eq!(trusted(&sources), [2, 3]);
     }
 
     #[test]
-    fn what_is_heard_is_added_while_it_is_newer() {
-        let mut knowledge = Knowledge::default();
-        knowledge.set_own(members(&[1, 2, 3]), Some(at(5)), OWN);
-        assert!(!knowledge.hear(&stored(5, &[2, 3, 4]), OWN), "not newer");
+    fn reported_members_are_trusted_while_newer() {
+        let mut sources = MembershipSources::default();
+        sources.set_own(members(&[1, 2, 3]), Some(at(5)), OWN);
         assert!(
-            !knowledge.hear(&stored(8, &[2, 4]), OWN),
+            !sources.set_reported(&stored(5, &[2, 3, 4]), OWN),
+            "not newer"
+        );
+        assert!(
+            !sources.set_reported(&stored(8, &[2, 4]), OWN),
             "without this node"
         );
-        assert!(knowledge.hear(&stored(8, &[2, 3, 4]), OWN));
-        assert_eq!(trusted(&knowledge), [1, 2, 3, 4]);
+        assert!(sources.set_reported(&stored(8, &[2, 3, 4]), OWN));
+        assert_eq!(trusted(&sources), [1, 2, 3, 4]);
         assert!(
-            !knowledge.hear(&stored(7, &[3, 9]), OWN),
+            !sources.set_reported(&stored(7, &[3, 9]), OWN),
             "older than the reported one"
         );
-        knowledge.set_own(members(&[2, 3]), Some(at(6)), OWN);
-        assert_eq!(trusted(&knowledge), [2, 3, 4]);
+        sources.set_own(members(&[2, 3]), Some(at(6)), OWN);
+        assert_eq!(trusted(&sources), [2, 3, 4]);
         // Once the log has caught up, it is the only source.
-        knowledge.set_own(members(&[2, 3, 5]), Some(at(8)), OWN);
-        assert_eq!(trusted(&knowledge), [2, 3, 5]);
+        sources.set_own(members(&[2, 3, 5]), Some(at(8)), OWN);
+        assert_eq!(trusted(&sources), [2, 3, 5]);
     }
 }

@@ -15,7 +15,7 @@ use tenure_proto::internal::{
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{SnapshotDir, files_of};
+use super::{SnapshotDir, list_files};
 use crate::{
     codec,
     limits::{FORMAT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNKS_QUEUED},
@@ -57,7 +57,7 @@ pub fn export(
 
 enum Stopped {
     /// The receiver was dropped.
-    Gone,
+    ReceiverGone,
     Failed(io::Error),
 }
 
@@ -70,7 +70,7 @@ impl From<io::Error> for Stopped {
 fn send_all(dir: &Path, mut header: SnapshotHeader, chunks: &Chunks) -> Result<(), Stopped> {
     let mut list = Vec::new();
     header.total_bytes = 0;
-    for name in files_of(dir)? {
+    for name in list_files(dir)? {
         let size_bytes = dir.join(&name).metadata()?.len();
         header.total_bytes += size_bytes;
         list.push(SnapshotFile { name, size_bytes });
@@ -87,12 +87,12 @@ fn send_file(dir: &Path, file: SnapshotFile, chunks: &Chunks) -> Result<(), Stop
     let mut source = File::open(dir.join(&file.name))?;
     let mut left = file.size_bytes;
     send(chunks, Part::File(file))?;
-    let mut whole = crc32fast::Hasher::new();
+    let mut file_checksum = crc32fast::Hasher::new();
     while left > 0 {
         let size = left.min(SNAPSHOT_CHUNK_BYTES as u64);
         let mut bytes = BytesMut::zeroed(size as usize);
         source.read_exact(&mut bytes)?;
-        whole.update(&bytes);
+        file_checksum.update(&bytes);
         send(
             chunks,
             Part::Data(SnapshotData {
@@ -102,11 +102,11 @@ fn send_file(dir: &Path, file: SnapshotFile, chunks: &Chunks) -> Result<(), Stop
         )?;
         left -= size;
     }
-    send(chunks, Part::FileEnd(whole.finalize()))
+    send(chunks, Part::FileEnd(file_checksum.finalize()))
 }
 
 fn send(chunks: &Chunks, part: Part) -> Result<(), Stopped> {
     chunks
         .blocking_send(Ok(SnapshotChunk { part: Some(part) }))
-        .map_err(|_| Stopped::Gone)
+        .map_err(|_| Stopped::ReceiverGone)
 }

@@ -13,7 +13,7 @@ use tenure_proto::internal::{
 };
 use thiserror::Error;
 
-use super::{INCOMING_DIR, SnapshotDir, is_snapshot_file, next_folder, read_meta};
+use super::{INCOMING_DIR, SnapshotDir, is_snapshot_file, next_dir_number, read_meta};
 use crate::{
     codec::{self, CodecError},
     files,
@@ -52,12 +52,12 @@ pub enum ImportError {
 }
 
 /// A snapshot that is being received.
-pub struct Import {
+pub struct SnapshotImport {
     /// Moved to a blocking thread during a push. Stays `None` if that push fails or is cancelled.
     staging: Option<Staging>,
 }
 
-impl Import {
+impl SnapshotImport {
     /// Begins receiving the snapshot that `header` describes.
     pub fn begin(
         data_dir: &Path,
@@ -106,10 +106,10 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The file that is being received.
-struct Receiving {
+struct PartialFile {
     file: File,
     left_bytes: u64,
-    whole: crc32fast::Hasher,
+    checksum: crc32fast::Hasher,
 }
 
 struct Staging {
@@ -119,15 +119,15 @@ struct Staging {
     meta: SnapshotMeta,
     files_left: u64,
     bytes_left: u64,
-    receiving: Option<Receiving>,
+    receiving: Option<PartialFile>,
     ended: bool,
     /// Set once a `SnapshotDir` owns the directory.
-    kept: bool,
+    released: bool,
 }
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        if self.kept {
+        if self.released {
             return;
         }
         if let Err(error) = files::remove_dir_if_there(&self.dir) {
@@ -153,7 +153,9 @@ impl Staging {
             what: "vote of a snapshot",
         })?;
         let meta = codec::snapshot_meta_from_proto(header)?;
-        let dir = data_dir.join(INCOMING_DIR).join(next_folder().to_string());
+        let dir = data_dir
+            .join(INCOMING_DIR)
+            .join(next_dir_number().to_string());
         files::remove_dir_if_there(&dir)?;
         files::create_private_dir(&dir)?;
         Ok(Self {
@@ -165,7 +167,7 @@ impl Staging {
             bytes_left: header.total_bytes,
             receiving: None,
             ended: false,
-            kept: false,
+            released: false,
         })
     }
 
@@ -200,11 +202,11 @@ impl Staging {
             .bytes_left
             .checked_sub(file.size_bytes)
             .ok_or(ImportError::Size("more bytes than declared"))?;
-        self.receiving = Some(Receiving {
+        self.receiving = Some(PartialFile {
             // A second file of the same name fails here.
             file: files::create_private_file(&self.dir.join(&file.name))?,
             left_bytes: file.size_bytes,
-            whole: crc32fast::Hasher::new(),
+            checksum: crc32fast::Hasher::new(),
         });
         Ok(())
     }
@@ -223,7 +225,7 @@ impl Staging {
             .left_bytes
             .checked_sub(data.bytes.len() as u64)
             .ok_or(ImportError::Size("a file is longer than declared"))?;
-        receiving.whole.update(&data.bytes);
+        receiving.checksum.update(&data.bytes);
         receiving.file.write_all(&data.bytes)?;
         Ok(())
     }
@@ -235,7 +237,7 @@ impl Staging {
         if receiving.left_bytes != 0 {
             return Err(ImportError::Size("a file is shorter than declared"));
         }
-        if receiving.whole.finalize() != checksum {
+        if receiving.checksum.finalize() != checksum {
             return Err(ImportError::Checksum);
         }
         receiving.file.sync_all()?;
@@ -265,7 +267,7 @@ impl Staging {
             return Err(StateError::SnapshotMismatch.into());
         }
         let snapshot = SnapshotDir::received(self.dir.clone(), meta);
-        self.kept = true;
+        self.released = true;
         Ok((self.vote, self.meta.clone(), snapshot))
     }
 }

@@ -3,7 +3,7 @@
 //! one from another cluster, never reaches Raft.
 //!
 //! - [`export()`]: turns a directory into a stream of chunks.
-//! - [`Import`]: turns a stream of chunks into a verified directory.
+//! - [`SnapshotImport`]: turns a stream of chunks into a verified directory.
 
 mod export;
 mod import;
@@ -24,7 +24,7 @@ use rocksdb::checkpoint::Checkpoint;
 
 pub use self::{
     export::{export, header},
-    import::{Import, ImportError},
+    import::{ImportError, SnapshotImport},
 };
 use crate::{
     files,
@@ -39,24 +39,24 @@ const STAGED_PREFIX: &str = "new-";
 
 /// Makes directory names unique within this process. An old directory may still be being deleted
 /// when the next is created.
-static NEXT_FOLDER: AtomicU64 = AtomicU64::new(1);
+static NEXT_DIR_NUMBER: AtomicU64 = AtomicU64::new(1);
 
-fn next_folder() -> u64 {
-    NEXT_FOLDER.fetch_add(1, Ordering::Relaxed)
+fn next_dir_number() -> u64 {
+    NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed)
 }
 
 /// A shared handle to a complete snapshot directory. The directory is deleted once it is superseded
 /// and the last handle is dropped.
 #[derive(Clone)]
-pub struct SnapshotDir(Arc<Folder>);
+pub struct SnapshotDir(Arc<Directory>);
 
-struct Folder {
+struct Directory {
     path: PathBuf,
     meta: SnapshotMeta,
     superseded: AtomicBool,
 }
 
-impl Drop for Folder {
+impl Drop for Directory {
     fn drop(&mut self) {
         if self.superseded.load(Ordering::Acquire) {
             let path = std::mem::take(&mut self.path);
@@ -67,7 +67,7 @@ impl Drop for Folder {
 
 impl SnapshotDir {
     fn new(path: PathBuf, meta: SnapshotMeta) -> Self {
-        Self(Arc::new(Folder {
+        Self(Arc::new(Directory {
             path,
             meta,
             superseded: AtomicBool::new(false),
@@ -88,7 +88,7 @@ impl SnapshotDir {
             return Ok(self);
         }
         let path = final_path(snapshots_dir, self.meta());
-        move_folder(self.path(), &path, snapshots_dir)?;
+        move_dir(self.path(), &path, snapshots_dir)?;
         Ok(Self::new(path, self.meta().clone()))
     }
 
@@ -130,7 +130,7 @@ pub(crate) fn build(
     // flushes too, but flushing first limits its work and makes the state durable before the log
     // can be purged up to here.
     generation.flush()?;
-    let staged = snapshots_dir.join(format!("{STAGED_PREFIX}{}", next_folder()));
+    let staged = snapshots_dir.join(format!("{STAGED_PREFIX}{}", next_dir_number()));
     files::remove_dir_if_there(&staged)?;
     Checkpoint::new(generation.db()?)?.create_checkpoint(&staged)?;
     fail::fail_point!("snapshot::checkpointed");
@@ -138,7 +138,7 @@ pub(crate) fn build(
     files::sync_dir(&staged)?;
     let meta = read_meta(&staged, cluster_id)?;
     let path = final_path(snapshots_dir, &meta);
-    move_folder(&staged, &path, snapshots_dir)?;
+    move_dir(&staged, &path, snapshots_dir)?;
     Ok(SnapshotDir::new(path, meta))
 }
 
@@ -148,7 +148,7 @@ fn final_path(snapshots_dir: &Path, meta: &SnapshotMeta) -> PathBuf {
         .last_log_id
         .map_or((0, 0), |id| (id.committed_leader_id().term, id.index()));
     loop {
-        let path = snapshots_dir.join(format!("{term}-{index}-{}", next_folder()));
+        let path = snapshots_dir.join(format!("{term}-{index}-{}", next_dir_number()));
         // An earlier process may have left a directory with this name.
         if !path.exists() {
             return path;
@@ -157,7 +157,7 @@ fn final_path(snapshots_dir: &Path, meta: &SnapshotMeta) -> PathBuf {
 }
 
 /// Durably renames a directory.
-fn move_folder(from: &Path, to: &Path, snapshots_dir: &Path) -> io::Result<()> {
+fn move_dir(from: &Path, to: &Path, snapshots_dir: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     files::sync_parent(from)?;
     files::sync_dir(snapshots_dir)
@@ -176,7 +176,7 @@ pub(crate) fn keep_newest(
     snapshots_dir: &Path,
     cluster_id: &[u8; 16],
 ) -> Result<Option<SnapshotDir>, StateError> {
-    let mut kept: Option<SnapshotDir> = None;
+    let mut newest: Option<SnapshotDir> = None;
     for name in files::names_in(snapshots_dir)? {
         let path = snapshots_dir.join(&name);
         if name.starts_with(STAGED_PREFIX) {
@@ -186,12 +186,12 @@ pub(crate) fn keep_newest(
         match read_meta(&path, cluster_id) {
             Ok(meta) => {
                 let found = SnapshotDir::new(path, meta);
-                match &kept {
+                match &newest {
                     Some(newer) if newer.meta().last_log_id >= found.meta().last_log_id => {
                         found.supersede();
                     }
                     _ => {
-                        if let Some(older) = kept.replace(found) {
+                        if let Some(older) = newest.replace(found) {
                             older.supersede();
                         }
                     }
@@ -203,12 +203,12 @@ pub(crate) fn keep_newest(
             }
         }
     }
-    Ok(kept)
+    Ok(newest)
 }
 
 /// Returns the sorted names of a snapshot's files, excluding others such as the lock file and the
 /// empty write-ahead log.
-pub(crate) fn files_of(dir: &Path) -> io::Result<Vec<String>> {
+pub(crate) fn list_files(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = files::names_in(dir)?;
     names.retain(|name| is_snapshot_file(name));
     Ok(names)

@@ -83,7 +83,7 @@ async fn exported(dir: &Path, rows: u64) -> (SnapshotDir, Vec<SnapshotChunk>) {
     (snapshot, chunks)
 }
 
-fn announced(chunks: &[SnapshotChunk]) -> SnapshotHeader {
+fn first_header(chunks: &[SnapshotChunk]) -> SnapshotHeader {
     match &chunks[0].part {
         Some(Part::Header(header)) => header.clone(),
         _ => panic!("a stream starts with its header"),
@@ -95,7 +95,7 @@ async fn import(
     header: &SnapshotHeader,
     chunks: &[SnapshotChunk],
 ) -> Result<(Vote, SnapshotMeta, SnapshotDir), ImportError> {
-    let mut import = Import::begin(dir, CLUSTER, header)?;
+    let mut import = SnapshotImport::begin(dir, CLUSTER, header)?;
     for chunk in &chunks[1..] {
         import.push(chunk.clone()).await?;
     }
@@ -107,8 +107,8 @@ fn data(chunks: &mut [SnapshotChunk], nth: usize) -> (usize, &mut internal::Snap
     chunks
         .iter_mut()
         .enumerate()
-        .filter_map(|(place, chunk)| match &mut chunk.part {
-            Some(Part::Data(data)) => Some((place, data)),
+        .filter_map(|(position, chunk)| match &mut chunk.part {
+            Some(Part::Data(data)) => Some((position, data)),
             _ => None,
         })
         .nth(nth)
@@ -116,11 +116,11 @@ fn data(chunks: &mut [SnapshotChunk], nth: usize) -> (usize, &mut internal::Snap
 }
 
 #[tokio::test]
-async fn a_state_of_64_mib_goes_over_whole() {
+async fn transfers_64_mib_state_intact() {
     const ROWS: u64 = 1024;
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let (snapshot, chunks) = exported(from.path(), ROWS).await;
-    let header = announced(&chunks);
+    let header = first_header(&chunks);
     assert!(header.total_bytes >= ROWS * ROW_BYTES as u64);
     let (state, mut machine) = open(to.path());
     let (vote, meta, received) = import(to.path(), &header, &chunks).await.unwrap();
@@ -140,12 +140,12 @@ async fn a_state_of_64_mib_goes_over_whole() {
 }
 
 #[tokio::test]
-async fn what_was_changed_on_its_way_is_refused() {
+async fn modified_streams_are_rejected() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let (_, chunks) = exported(from.path(), 40).await;
-    let good = announced(&chunks);
+    let good = first_header(&chunks);
     let (_keep_open, _machine) = open(to.path());
-    let refused = async |header: &SnapshotHeader, chunks: &[SnapshotChunk]| {
+    let import_error = async |header: &SnapshotHeader, chunks: &[SnapshotChunk]| {
         let error = import(to.path(), header, chunks).await.unwrap_err();
         let incoming = files::names_in(&to.path().join(INCOMING_DIR)).unwrap();
         assert!(incoming.is_empty(), "a rejected snapshot must be removed");
@@ -160,30 +160,30 @@ async fn what_was_changed_on_its_way_is_refused() {
 
     let mut flipped = chunks.clone();
     flip(data(&mut flipped, 2).1);
-    let error = refused(&good, &flipped).await;
+    let error = import_error(&good, &flipped).await;
     assert!(matches!(error, ImportError::Checksum));
     // Fix the chunk's checksum, so that only the file's checksum fails.
     let changed = data(&mut flipped, 2).1;
     changed.crc32 = crc32fast::hash(&changed.bytes);
-    let error = refused(&good, &flipped).await;
+    let error = import_error(&good, &flipped).await;
     assert!(matches!(error, ImportError::Checksum));
 
     let mut shorter = chunks.clone();
-    let place = data(&mut shorter, 1).0;
-    shorter.remove(place);
-    let error = refused(&good, &shorter).await;
+    let position = data(&mut shorter, 1).0;
+    shorter.remove(position);
+    let error = import_error(&good, &shorter).await;
     assert!(matches!(error, ImportError::Size(_)));
     for length in [1, 2, chunks.len() / 2, chunks.len() - 1] {
-        let error = refused(&good, &chunks[..length]).await;
+        let error = import_error(&good, &chunks[..length]).await;
         assert!(matches!(error, ImportError::Size(_)), "cut at {length}");
     }
     let mut without_end_of_files = chunks[..1].to_vec();
     without_end_of_files.push(chunks[chunks.len() - 1].clone());
-    let error = refused(&good, &without_end_of_files).await;
+    let error = import_error(&good, &without_end_of_files).await;
     assert!(matches!(error, ImportError::Size(_)));
     let mut longer = chunks.clone();
     longer.push(chunks[1].clone());
-    let error = refused(&good, &longer).await;
+    let error = import_error(&good, &longer).await;
     assert!(matches!(error, ImportError::Unexpected(_)));
 
     for name in [
@@ -200,17 +200,17 @@ async fn what_was_changed_on_its_way_is_refused() {
         if let Some(Part::File(file)) = &mut renamed[1].part {
             file.name = name.to_owned();
         }
-        let error = refused(&good, &renamed).await;
+        let error = import_error(&good, &renamed).await;
         assert!(matches!(error, ImportError::FileName), "{name}");
     }
 
     let mut header = good.clone();
     header.cluster_id = Bytes::from_static(&[8; 16]);
-    let error = refused(&header, &chunks).await;
+    let error = import_error(&header, &chunks).await;
     assert!(matches!(error, ImportError::OtherCluster));
     let mut header = good.clone();
     header.format += 1;
-    let error = refused(&header, &chunks).await;
+    let error = import_error(&header, &chunks).await;
     assert!(matches!(
         error,
         ImportError::Codec(CodecError::NewerFormat { .. })
@@ -218,7 +218,7 @@ async fn what_was_changed_on_its_way_is_refused() {
     // Intact, but the header describes another state.
     let mut header = good.clone();
     header.last_log_id = Some(internal::LogId { term: 2, index: 41 });
-    let error = refused(&header, &chunks).await;
+    let error = import_error(&header, &chunks).await;
     assert!(matches!(
         error,
         ImportError::State(StateError::SnapshotMismatch)
@@ -227,12 +227,12 @@ async fn what_was_changed_on_its_way_is_refused() {
 }
 
 #[tokio::test]
-async fn a_snapshot_whose_content_is_of_another_cluster_is_refused() {
+async fn content_from_another_cluster_is_rejected() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let (_, chunks) = exported(from.path(), 1).await;
-    let mut header = announced(&chunks);
+    let mut header = first_header(&chunks);
     header.cluster_id = Bytes::from_static(&[8; 16]);
-    let mut import = Import::begin(to.path(), [8; 16], &header).unwrap();
+    let mut import = SnapshotImport::begin(to.path(), [8; 16], &header).unwrap();
     for chunk in &chunks[1..] {
         import.push(chunk.clone()).await.unwrap();
     }
@@ -243,10 +243,10 @@ async fn a_snapshot_whose_content_is_of_another_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn a_received_snapshot_that_is_not_installed_goes() {
+async fn uninstalled_snapshot_is_deleted() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let (_, chunks) = exported(from.path(), 1).await;
-    let (_, _, received) = import(to.path(), &announced(&chunks), &chunks)
+    let (_, _, received) = import(to.path(), &first_header(&chunks), &chunks)
         .await
         .unwrap();
     let path = received.path().to_owned();

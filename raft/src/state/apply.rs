@@ -96,7 +96,7 @@ async fn write(inner: &Arc<Inner>, group: Plan, entries: &[Entry]) -> io::Result
             tokio::task::spawn_blocking(move || -> Result<(), StateError> {
                 Ok(generation
                     .db()?
-                    .write_opt(batch, &rocks::state_write_waiting())?)
+                    .write_opt(batch, &rocks::state_write_blocking())?)
             })
             .await
             .map_err(io::Error::other)??;
@@ -137,7 +137,7 @@ fn plan(before: &AppliedRecord, entries: &[Entry]) -> io::Result<(Plan, Option<i
         effects: Vec::with_capacity(entries.len()),
     };
     for entry in entries {
-        let command = command_of(entry)?;
+        let command = decode_command(entry)?;
         let swap_in = command.as_ref().and_then(|command| command.swap_in.clone());
         if swap_in.is_some() {
             if plan.effects.is_empty() {
@@ -156,7 +156,7 @@ fn plan(before: &AppliedRecord, entries: &[Entry]) -> io::Result<(Plan, Option<i
     Ok((plan, None))
 }
 
-fn command_of(entry: &Entry) -> io::Result<Option<internal::Command>> {
+fn decode_command(entry: &Entry) -> io::Result<Option<internal::Command>> {
     let EntryPayload::Normal(command) = &entry.payload else {
         return Ok(None);
     };

@@ -46,7 +46,7 @@ pub(crate) struct Generation {
     dir: PathBuf,
     /// `None` only during drop.
     db: Option<DB>,
-    ended: AtomicBool,
+    retired: AtomicBool,
     rows_read: RowsRead,
     closer: Closer,
 }
@@ -70,7 +70,7 @@ impl Generation {
                     return Err(StateError::OtherCluster);
                 }
                 // This is flushed no later than the first `Applied` record.
-                db.put_opt(keys::CLUSTER, cluster_id, &rocks::state_write_waiting())?;
+                db.put_opt(keys::CLUSTER, cluster_id, &rocks::state_write_blocking())?;
             }
         }
         files::sync_dir(&dir)?;
@@ -78,7 +78,7 @@ impl Generation {
             number,
             dir,
             db: Some(db),
-            ended: AtomicBool::new(false),
+            retired: AtomicBool::new(false),
             rows_read,
             closer,
         })
@@ -86,7 +86,7 @@ impl Generation {
 
     /// Returns the database.
     pub fn db(&self) -> Result<&DB, ViewError> {
-        self.db.as_ref().ok_or(ViewError::GenerationEnded)
+        self.db.as_ref().ok_or(ViewError::GenerationReplaced)
     }
 
     /// Returns the counter of rows read.
@@ -100,14 +100,14 @@ impl Generation {
     }
 
     /// Returns whether another generation has replaced this one.
-    pub fn ended(&self) -> bool {
-        self.ended.load(Ordering::Acquire)
+    pub fn is_retired(&self) -> bool {
+        self.retired.load(Ordering::Acquire)
     }
 
     /// Retires the generation. Reads fail from now on, and its files are deleted with the last
     /// handle.
-    pub fn end(&self) {
-        self.ended.store(true, Ordering::Release);
+    pub fn retire(&self) {
+        self.retired.store(true, Ordering::Release);
     }
 
     /// Flushes the memtables, making all applied entries durable.
@@ -121,7 +121,7 @@ impl Generation {
 
 impl Drop for Generation {
     fn drop(&mut self) {
-        if !self.ended() {
+        if !self.is_retired() {
             return;
         }
         if let Some(db) = self.db.take() {

@@ -26,7 +26,7 @@ pub(super) fn install(
         // Store the snapshot before switching. After a crash, the old state with the new snapshot
         // is fine, because openraft installs it again. With the new state and an old snapshot, the
         // log could start after every snapshot, and openraft would refuse to run.
-        keep(inner, snapshot)?;
+        store_snapshot(inner, snapshot)?;
         fail::fail_point!("install::before_swap");
         open::set_current(&inner.dirs.state, number)?;
         Ok(new)
@@ -46,7 +46,7 @@ pub(super) fn install(
     fail::fail_point!("install::after_swap");
     // Until the new view is published, only the observer can read. Its derived data therefore
     // matches the state before any reader sees either.
-    old.end();
+    old.retire();
     inner.observer.reset(&State {
         inner: Arc::clone(inner),
         preview: Some(view.clone()),
@@ -59,7 +59,7 @@ pub(super) fn install(
 }
 
 /// Stores the snapshot for restarts and lagging peers, replacing the previous one.
-fn keep(inner: &Inner, snapshot: SnapshotDir) -> Result<(), StateError> {
+fn store_snapshot(inner: &Inner, snapshot: SnapshotDir) -> Result<(), StateError> {
     let snapshot = snapshot.installed(&inner.dirs.snapshots)?;
     if let Some(older) = inner.snapshot().replace(snapshot.clone())
         && !older.is_same(&snapshot)
@@ -79,7 +79,7 @@ fn prepare(
 ) -> Result<(View, crate::types::StoredMembership), StateError> {
     files::remove_dir_if_there(dir)?;
     files::create_private_dir(dir)?;
-    for name in snapshot::files_of(snapshot.path())? {
+    for name in snapshot::list_files(snapshot.path())? {
         let (from, to) = (snapshot.path().join(&name), dir.join(&name));
         // SST files are immutable, so they can be hard-linked. An open database modifies the
         // others.

@@ -226,8 +226,8 @@ impl State {
             return Ok(view.clone());
         }
         let view = View::clone(&self.inner.current.load());
-        match view.ended() {
-            true => Err(ViewError::GenerationEnded.into()),
+        match view.is_replaced() {
+            true => Err(ViewError::GenerationReplaced.into()),
             false => Ok(view),
         }
     }

@@ -57,7 +57,7 @@ impl State {
         )?;
         let generation = Arc::new(generation);
         // Only now is it verified that the directory belongs to this cluster.
-        let kept = snapshot::keep_newest(&dirs.snapshots, &cluster_id)?;
+        let newest_snapshot = snapshot::keep_newest(&dirs.snapshots, &cluster_id)?;
         let membership = generation::read_membership(generation.db()?)?;
         let view = View::pin(generation)?;
         let state = Self {
@@ -71,7 +71,7 @@ impl State {
                 closer,
                 observer,
                 membership: Mutex::new(membership),
-                snapshot: Mutex::new(kept),
+                snapshot: Mutex::new(newest_snapshot),
             }),
             preview: None,
         };

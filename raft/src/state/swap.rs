@@ -16,7 +16,7 @@ use tenure_proto::internal::{self, BackupRecord};
 use super::{AppliedRecord, Generation, Inner, State, StateError, keys, open};
 use crate::{
     backup::{
-        Part, crosses,
+        BackupFrame, is_backed_up,
         staging::{self, StagedError},
     },
     files,
@@ -28,7 +28,7 @@ use crate::{
 /// Directory for the new SST files, inside the incoming directory.
 const TABLES_DIR: &str = "restore";
 /// Key range of this crate's records. They belong to the cluster, so a restore keeps them.
-const OWN: (&[u8], &[u8]) = (b"\x01", b"\x02");
+const CLUSTER_RECORDS: (&[u8], &[u8]) = (b"\x01", b"\x02");
 
 /// Replaces the state with the staged backup. `batch` holds the entry's writes, and `after` the
 /// resulting applied record. Blocks.
@@ -43,7 +43,7 @@ pub(super) fn swap(
     let number = before.generation().number() + 1;
     let dir = inner.dirs.state.join(open::generation_name(number));
     let tables = inner.dirs.incoming.join(TABLES_DIR);
-    let made = prepare(inner, &before, swap, batch, &dir, &tables, number).and_then(|view| {
+    let prepared = prepare(inner, &before, swap, batch, &dir, &tables, number).and_then(|view| {
         if view.applied_record() != after {
             return Err(StateError::SnapshotMismatch);
         }
@@ -55,7 +55,7 @@ pub(super) fn swap(
     if let Err(error) = files::remove_dir_if_there(&tables) {
         tracing::warn!(%error, "failed to remove temporary restore files; they will be removed at the next start");
     }
-    let view = match made {
+    let view = match prepared {
         Ok(view) => view,
         Err(error) => {
             // Keep the generation if `CURRENT` already names it, because the next start opens it.
@@ -68,7 +68,7 @@ pub(super) fn swap(
     };
     fail::fail_point!("swap::after_current");
     // As in a snapshot install, only the observer can read until it has loaded the new state.
-    before.generation().end();
+    before.generation().retire();
     inner.observer.reset(&State {
         inner: Arc::clone(inner),
         preview: Some(view.clone()),
@@ -112,7 +112,7 @@ fn prepare(
         new.db()?.ingest_external_file_opts(&options, tables)?;
     }
     fail::fail_point!("swap::ingested");
-    before.each(OWN.0, OWN.1, |key, record| {
+    before.for_each_record(CLUSTER_RECORDS.0, CLUSTER_RECORDS.1, |key, record| {
         let mut stored = Vec::new();
         view::encode_record(
             &mut stored,
@@ -126,7 +126,7 @@ fn prepare(
     if let Some(membership) = before.get_raw(keys::MEMBERSHIP)? {
         batch.put(keys::MEMBERSHIP, &membership);
     }
-    new.db()?.write_opt(batch, &rocks::state_write_waiting())?;
+    new.db()?.write_opt(batch, &rocks::state_write_blocking())?;
     new.flush()?;
     Ok(View::pin(Arc::new(new))?)
 }
@@ -143,15 +143,15 @@ fn write_tables(
     let id = swap.restore_id.as_ref().try_into();
     let id = id.map_err(|_| StateError::Staged("invalid restore ID".to_owned()))?;
     let options = rocks::state_options(&inner.cache)?;
-    let mut tables = Tables {
+    let mut tables = TableWriter {
         options: &options,
         dir,
         open: None,
         paths: Vec::new(),
         stored: Vec::new(),
     };
-    let summary = staging::read::<StateError>(before, &id, swap.pieces, |part| {
-        if let Part::Records(records) = part {
+    let summary = staging::read::<StateError>(before, &id, swap.pieces, |frame| {
+        if let BackupFrame::Records(records) = frame {
             for record in &records {
                 tables.put(record)?;
             }
@@ -167,7 +167,7 @@ fn write_tables(
 }
 
 /// Writes records to a sequence of SST files.
-struct Tables<'a> {
+struct TableWriter<'a> {
     options: &'a rocksdb::Options,
     dir: &'a Path,
     open: Option<SstFileWriter<'a>>,
@@ -175,9 +175,12 @@ struct Tables<'a> {
     stored: Vec<u8>,
 }
 
-impl Tables<'_> {
+impl TableWriter<'_> {
     fn put(&mut self, record: &BackupRecord) -> Result<(), StateError> {
-        debug_assert!(crosses(&record.key), "the decoder rejects all other keys");
+        debug_assert!(
+            is_backed_up(&record.key),
+            "the decoder rejects all other keys"
+        );
         let full = |open: &SstFileWriter<'_>| open.file_size() >= RESTORE_TABLE_BYTES;
         if self.open.as_ref().is_some_and(full) {
             self.close()?;

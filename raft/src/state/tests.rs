@@ -29,7 +29,7 @@ const CLUSTER: [u8; 16] = [7; 16];
 
 /// An observer that records its calls.
 #[derive(Default)]
-struct Observed {
+struct RecordingObserver {
     batches: Mutex<Vec<(u64, Revision, u64, usize)>>,
     resets: AtomicU64,
     /// If set, a reset checks that this other handle cannot open a view.
@@ -37,7 +37,7 @@ struct Observed {
     outside_could_read: AtomicBool,
 }
 
-impl ApplyObserver for Observed {
+impl ApplyObserver for RecordingObserver {
     fn applied(&self, applied: AppliedBatch<'_>) {
         self.batches.lock().unwrap().push((
             applied.log_index,
@@ -61,11 +61,11 @@ impl ApplyObserver for Observed {
     }
 }
 
-fn open(dir: &Path) -> (State, StateMachine, Arc<Observed>) {
-    let observed = Arc::new(Observed::default());
-    let state = State::open(dir, CLUSTER, Arc::clone(&observed) as Arc<_>).unwrap();
+fn open(dir: &Path) -> (State, StateMachine, Arc<RecordingObserver>) {
+    let observer = Arc::new(RecordingObserver::default());
+    let state = State::open(dir, CLUSTER, Arc::clone(&observer) as Arc<_>).unwrap();
     let machine = StateMachine::new(state.clone());
-    (state, machine, observed)
+    (state, machine, observer)
 }
 
 fn put(key: &[u8], value: &[u8], create_revision: Option<u64>) -> Op {
@@ -148,7 +148,7 @@ async fn until(what: &str, mut met: impl FnMut() -> bool) {
 #[tokio::test]
 async fn transactions_write_records_with_their_revisions() {
     let dir = TempDir::new().unwrap();
-    let (state, mut machine, observed) = open(dir.path());
+    let (state, mut machine, observer) = open(dir.path());
     let first = command(
         500,
         1,
@@ -203,14 +203,14 @@ async fn transactions_write_records_with_their_revisions() {
     assert_eq!(*published.borrow_and_update(), info);
     assert_eq!((after.revision(), after.time_ms()), (3, 500));
     assert_eq!(
-        *observed.batches.lock().unwrap(),
+        *observer.batches.lock().unwrap(),
         [(1, 2, 500, 4), (2, 3, 500, 3), (3, 3, 500, 0)]
     );
     state.probe().unwrap();
 }
 
 #[tokio::test]
-async fn what_apply_can_not_understand_is_an_error_and_changes_nothing() {
+async fn invalid_entry_fails_and_changes_nothing() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
@@ -222,7 +222,7 @@ async fn what_apply_can_not_understand_is_an_error_and_changes_nothing() {
         }],
         ..command(1, 2, vec![])
     };
-    let refused = [
+    let invalid_entries = [
         normal(2, &newer),
         normal(2, &none),
         normal(2, &command(1, 1, vec![vec![put(b"\x02a", b"", None)]])),
@@ -238,7 +238,7 @@ async fn what_apply_can_not_understand_is_an_error_and_changes_nothing() {
             payload: EntryPayload::Normal(Command(Bytes::from_static(b"\xff\xff"))),
         },
     ];
-    for entry in refused {
+    for entry in invalid_entries {
         let error = apply(&mut machine, vec![entry]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         assert_eq!(state.applied().index, 1);
@@ -248,7 +248,7 @@ async fn what_apply_can_not_understand_is_an_error_and_changes_nothing() {
 
 /// An entry that Raft rejected leaves a gap in the revisions. The next entry must still apply.
 #[tokio::test]
-async fn a_gap_in_the_revisions_is_no_harm() {
+async fn revision_gap_is_allowed() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
@@ -264,19 +264,19 @@ async fn a_gap_in_the_revisions_is_no_harm() {
 /// Flushed entries are not replayed. Without the reset, revoked tokens would be valid again after a
 /// restart.
 #[tokio::test]
-async fn an_open_shows_the_observer_what_was_flushed() {
+async fn open_resets_the_observer() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
     state.flush().unwrap();
     drop((machine, state));
-    let (state, _, observed) = open(dir.path());
-    assert_eq!(observed.resets.load(Ordering::Relaxed), 1);
+    let (state, _, observer) = open(dir.path());
+    assert_eq!(observer.resets.load(Ordering::Relaxed), 1);
     assert_eq!(state.applied().revision, 1);
 }
 
 #[tokio::test]
-async fn a_view_stays_as_it_was_while_writes_go_on() {
+async fn view_is_isolated_from_later_writes() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, (1..=50).map(one_put).collect())
@@ -303,7 +303,7 @@ async fn a_view_stays_as_it_was_while_writes_go_on() {
 }
 
 #[tokio::test]
-async fn a_crash_leaves_the_last_flush_and_the_log_gives_the_rest() {
+async fn crash_recovers_from_last_flush_and_log_replay() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, (1..=10).map(one_put).collect())
@@ -313,9 +313,9 @@ async fn a_crash_leaves_the_last_flush_and_the_log_gives_the_rest() {
     apply(&mut machine, (11..=20).map(one_put).collect())
         .await
         .unwrap();
-    let whole = state.view().unwrap().scan(b"\x00", b"\x03", 99);
-    assert!(whole.is_err(), "metadata keys are not records");
-    let whole = state.view().unwrap().scan(b"\x02", b"\x03", 99).unwrap();
+    let expected = state.view().unwrap().scan(b"\x00", b"\x03", 99);
+    assert!(expected.is_err(), "metadata keys are not records");
+    let expected = state.view().unwrap().scan(b"\x02", b"\x03", 99).unwrap();
 
     // Simulate a crash by copying what is on disk now.
     let crashed = TempDir::new().unwrap();
@@ -332,12 +332,12 @@ async fn a_crash_leaves_the_last_flush_and_the_log_gives_the_rest() {
         .unwrap();
     assert_eq!(
         state.view().unwrap().scan(b"\x02", b"\x03", 99).unwrap(),
-        whole
+        expected
     );
 }
 
 #[tokio::test]
-async fn an_install_swaps_the_generation_and_ends_its_views() {
+async fn install_replaces_generation_and_invalidates_views() {
     let (leader_dir, dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let (_, mut leader, _) = open(leader_dir.path());
     apply(&mut leader, (1..=30).map(one_put).collect())
@@ -352,26 +352,26 @@ async fn an_install_swaps_the_generation_and_ends_its_views() {
     // This entry is not in the snapshot.
     apply(&mut leader, vec![one_put(31)]).await.unwrap();
 
-    let (state, mut machine, observed) = open(dir.path());
+    let (state, mut machine, observer) = open(dir.path());
     apply(&mut machine, (1..=5).map(one_put).collect())
         .await
         .unwrap();
-    *observed.outside.lock().unwrap() = Some(state.clone());
+    *observer.outside.lock().unwrap() = Some(state.clone());
     let old_view = state.view().unwrap();
     let old_dir = dir.path().join("state/gen-1");
     machine.install_snapshot(&meta, snapshot).await.unwrap();
 
     assert!(matches!(
         old_view.get(b"\x02"),
-        Err(ViewError::GenerationEnded)
+        Err(ViewError::GenerationReplaced)
     ));
     assert!(matches!(
         old_view.scan(b"\x02", b"\x03", 1),
-        Err(ViewError::GenerationEnded)
+        Err(ViewError::GenerationReplaced)
     ));
     // Once for the open, once for the install.
-    assert_eq!(observed.resets.load(Ordering::Relaxed), 2);
-    assert!(!observed.outside_could_read.load(Ordering::Relaxed));
+    assert_eq!(observer.resets.load(Ordering::Relaxed), 2);
+    assert!(!observer.outside_could_read.load(Ordering::Relaxed));
     assert_eq!((state.applied().index, state.generation()), (30, 2));
     let rows = state.view().unwrap().scan(b"\x02", b"\x03", 99).unwrap();
     assert_eq!(rows.len(), 30);
@@ -386,14 +386,14 @@ async fn an_install_swaps_the_generation_and_ends_its_views() {
     .await;
     // Apply continues, and a reopen finds the new generation.
     apply(&mut machine, vec![one_put(31)]).await.unwrap();
-    observed.outside.lock().unwrap().take();
-    drop((state, machine, observed, current));
+    observer.outside.lock().unwrap().take();
+    drop((state, machine, observer, current));
     let (state, _, _) = open(dir.path());
     assert_eq!((state.applied().index, state.generation()), (31, 2));
 }
 
 #[tokio::test]
-async fn an_install_of_another_state_than_announced_is_refused() {
+async fn install_with_mismatched_metadata_is_rejected() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
@@ -407,7 +407,7 @@ async fn an_install_of_another_state_than_announced_is_refused() {
 }
 
 #[tokio::test]
-async fn an_open_removes_what_crashes_left() {
+async fn open_removes_crash_leftovers() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     let mut builder = machine.get_snapshot_builder().await;
@@ -429,28 +429,28 @@ async fn an_open_removes_what_crashes_left() {
         "snapshots/new-5",
         "snapshots/1-2-6",
     ];
-    for folder in left {
-        let folder = dir.path().join(folder);
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("000001.sst"), "half").unwrap();
+    for leftover in left {
+        let leftover = dir.path().join(leftover);
+        fs::create_dir_all(&leftover).unwrap();
+        fs::write(leftover.join("000001.sst"), "half").unwrap();
     }
     fs::write(dir.path().join("state/CURRENT.new"), "gen-9").unwrap();
     let (state, mut machine, _) = open(dir.path());
-    for folder in left {
-        assert!(!dir.path().join(folder).exists(), "{folder}");
+    for leftover in left {
+        assert!(!dir.path().join(leftover).exists(), "{leftover}");
     }
     assert_eq!((state.applied().index, state.generation()), (3, 1));
-    let kept = machine.get_current_snapshot().await.unwrap().unwrap();
-    assert_eq!(kept.meta.last_log_id, Some(LogId::new(1.into(), 3)));
+    let current = machine.get_current_snapshot().await.unwrap().unwrap();
+    assert_eq!(current.meta.last_log_id, Some(LogId::new(1.into(), 3)));
 }
 
 #[tokio::test]
-async fn a_lost_or_foreign_state_is_refused() {
+async fn lost_or_foreign_state_is_rejected() {
     let dir = TempDir::new().unwrap();
-    let (state, mut machine, observed) = open(dir.path());
+    let (state, mut machine, observer) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
     drop((state, machine));
-    let open = |cluster| State::open(dir.path(), cluster, Arc::clone(&observed) as Arc<_>);
+    let open = |cluster| State::open(dir.path(), cluster, Arc::clone(&observer) as Arc<_>);
     assert!(matches!(open([8; 16]), Err(StateError::OtherCluster)));
     fs::write(dir.path().join("state/CURRENT"), "gen-2").unwrap();
     assert!(matches!(open(CLUSTER), Err(StateError::GenerationLost(_))));

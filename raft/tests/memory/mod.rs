@@ -32,14 +32,14 @@ pub const CLUSTER: [u8; 16] = [7; 16];
 /// Set in the process that fills the state.
 const FILL_DIR: &str = "TENURE_TEST_FILL_DIR";
 
-struct Counting;
+struct CountingAllocator;
 
 static NOW_BYTES: AtomicUsize = AtomicUsize::new(0);
 static PEAK_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 // SAFETY: every call is passed on unchanged to the system's allocator; counting touches
 // atomics only.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let now = NOW_BYTES.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
         PEAK_BYTES.fetch_max(now, Ordering::Relaxed);
@@ -55,7 +55,7 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 pub fn open(dir: &Path) -> (State, StateMachine) {
     let state = State::open(dir, CLUSTER, Arc::new(NoObserver)).expect("a state");
@@ -110,17 +110,17 @@ pub async fn apply(machine: &mut StateMachine, entry: Entry) {
 }
 
 /// Returns the directory to fill, if this is the child process.
-pub fn to_be_filled() -> Option<String> {
+pub fn dir_to_fill() -> Option<String> {
     env::var(FILL_DIR).ok()
 }
 
 /// Reruns this test in a child process to fill `dir`, so that this process stays small.
-pub fn filled(dir: &Path) {
-    let filled = process::Command::new(env::current_exe().expect("this test"))
+pub fn fill_in_child_process(dir: &Path) {
+    let status = process::Command::new(env::current_exe().expect("this test"))
         .env(FILL_DIR, dir)
         .status()
         .expect("the filling process");
-    assert!(filled.success());
+    assert!(status.success());
 }
 
 /// Returns a field of `/proc/self/status`, in bytes.
@@ -135,19 +135,22 @@ fn status_bytes(name: &str) -> usize {
 }
 
 /// Runs `work` and asserts that its peak allocated and resident growth are within the limit.
-pub async fn measured(what: &str, work: impl Future<Output = ()>) {
+pub async fn assert_bounded_memory(what: &str, work: impl Future<Output = ()>) {
     // Reset the high-water mark to the current resident size.
     fs::write("/proc/self/clear_refs", "5").expect("procfs");
-    let held_before = status_bytes("VmRSS:");
+    let resident_before = status_bytes("VmRSS:");
     let allocated_before = NOW_BYTES.load(Ordering::Relaxed);
     PEAK_BYTES.store(allocated_before, Ordering::Relaxed);
     work.await;
     let allocated = PEAK_BYTES.load(Ordering::Relaxed) - allocated_before;
-    let held = status_bytes("VmHWM:").saturating_sub(held_before);
-    println!("{what}: peak growth of {allocated} bytes allocated, {held} bytes resident");
+    let resident = status_bytes("VmHWM:").saturating_sub(resident_before);
+    println!("{what}: peak growth of {allocated} bytes allocated, {resident} bytes resident");
     assert!(
         allocated <= MEMORY_BYTES_MAX,
         "{what}: {allocated} bytes allocated"
     );
-    assert!(held <= MEMORY_BYTES_MAX, "{what}: {held} bytes resident");
+    assert!(
+        resident <= MEMORY_BYTES_MAX,
+        "{what}: {resident} bytes resident"
+    );
 }

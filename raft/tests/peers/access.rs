@@ -25,9 +25,9 @@ use tokio::{
 };
 use tonic::Code;
 
-use crate::support::{CLUSTER, SOON, TestNode, acquaint, members, soon, until};
+use crate::support::{CLUSTER, SOON, TestNode, members, soon, trust_each_other, until};
 
-fn vote_of(node_id: u64) -> internal::VoteRequest {
+fn vote_for(node_id: u64) -> internal::VoteRequest {
     internal::VoteRequest {
         vote: Some(internal::Vote {
             term: 1,
@@ -54,10 +54,10 @@ async fn call_all(mut client: RaftServiceClient<PeerChannel>) -> Vec<(&'static s
     };
     vec![
         ("Append", append),
-        ("Vote", client.vote(vote_of(1)).await.err().and_then(code)),
+        ("Vote", client.vote(vote_for(1)).await.err().and_then(code)),
         (
             "PreVote",
-            client.pre_vote(vote_of(1)).await.err().and_then(code),
+            client.pre_vote(vote_for(1)).await.err().and_then(code),
         ),
         (
             "TransferLeader",
@@ -103,9 +103,9 @@ async fn call_all(mut client: RaftServiceClient<PeerChannel>) -> Vec<(&'static s
 }
 
 #[tokio::test]
-async fn members_speak_to_each_other() {
+async fn members_can_call_each_other() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut client = a.peers.raft_client(2).unwrap();
     let status = client.status(PeerStatusRequest::default()).await.unwrap();
     assert_eq!(status.into_inner().version, "test");
@@ -121,29 +121,32 @@ async fn members_speak_to_each_other() {
 }
 
 #[tokio::test]
-async fn a_foreign_key_is_refused_on_every_method_but_join() {
-    let (stranger, b) = (TestNode::start(1).await, TestNode::start(2).await);
+async fn non_member_can_call_only_the_join_service() {
+    let (non_member, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    stranger.peers.update(&members(&[&stranger, &b]));
+    non_member.peers.update(&members(&[&non_member, &b]));
     b.peers.update(&members(&[&b]));
 
-    let refusals = b.peers.refusals();
-    for (method, code) in call_all(stranger.peers.raft_client(2).unwrap()).await {
+    let rejections = b.peers.rejections();
+    for (method, code) in call_all(non_member.peers.raft_client(2).unwrap()).await {
         assert_eq!(code, Some(Code::PermissionDenied), "{method}");
     }
-    assert_eq!(*refusals.borrow(), 8);
+    assert_eq!(*rejections.borrow(), 8);
 
-    let channel = stranger.peers.channel(2).unwrap();
+    let channel = non_member.peers.channel(2).unwrap();
     let mut join = JoinServiceClient::new(channel);
     let challenge = join.challenge(ChallengeRequest {}).await.unwrap();
-    assert_eq!(challenge.into_inner().challenge, stranger.key.public_key());
+    assert_eq!(
+        challenge.into_inner().challenge,
+        non_member.key.public_key()
+    );
     let request = JoinRequest {
         format: FORMAT,
         ..Default::default()
     };
     join.join(request.clone()).await.unwrap();
     let seen = b.handler.joins.lock().unwrap().clone();
-    assert_eq!(seen, [(stranger.key.public_key(), None)]);
+    assert_eq!(seen, [(non_member.key.public_key(), None)]);
 
     // A non-member cannot act for another key, and a newer protocol version is rejected.
     let forwarded = JoinRequest {
@@ -159,12 +162,12 @@ async fn a_foreign_key_is_refused_on_every_method_but_join() {
     let status = join.join(newer).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition);
     assert_eq!(b.handler.joins.lock().unwrap().len(), 1);
-    stranger.stop().await;
+    non_member.stop().await;
     b.stop().await;
 }
 
 #[tokio::test]
-async fn a_new_member_is_trusted_on_the_connection_that_it_has() {
+async fn new_member_is_trusted_on_its_existing_connection() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     a.peers.update(&members(&[&a, &b]));
     b.peers.update(&members(&[&b]));
@@ -181,14 +184,14 @@ async fn a_new_member_is_trusted_on_the_connection_that_it_has() {
 }
 
 #[tokio::test]
-async fn a_removed_member_is_refused_at_once_and_its_streams_end() {
+async fn removed_member_is_rejected_and_its_streams_close() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut client = a.peers.raft_client(2).unwrap();
     let (send, requests) = tokio::sync::mpsc::channel(1);
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
-    let mut answers = client.append(requests).await.unwrap().into_inner();
+    let mut responses = client.append(requests).await.unwrap().into_inner();
     send.send(AppendRequest {
         vote: Some(internal::Vote {
             term: 1,
@@ -199,13 +202,13 @@ async fn a_removed_member_is_refused_at_once_and_its_streams_end() {
     })
     .await
     .unwrap();
-    soon("a response", answers.message())
+    soon("a response", responses.message())
         .await
         .unwrap()
         .unwrap();
 
     b.peers.update(&members(&[&b]));
-    let ended = soon("the stream ends", answers.message()).await;
+    let ended = soon("the stream ends", responses.message()).await;
     assert!(!matches!(ended, Ok(Some(_))), "{ended:?}");
     until("the key is rejected", || async {
         match client.clone().status(PeerStatusRequest::default()).await {
@@ -227,7 +230,7 @@ async fn a_caller_without_a_certificate_fails_the_handshake() {
         .with_safe_default_protocol_versions()
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Careless))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer))
         .with_no_client_auth();
     let tcp = TcpStream::connect(b.address).await.unwrap();
     let name = rustls_pki_types::ServerName::try_from("tenure-peer").unwrap();
@@ -242,9 +245,9 @@ async fn a_caller_without_a_certificate_fails_the_handshake() {
 }
 
 #[derive(Debug)]
-struct Careless;
+struct AcceptAnyServer;
 
-impl rustls::client::danger::ServerCertVerifier for Careless {
+impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _end_entity: &rustls_pki_types::CertificateDer<'_>,
@@ -282,13 +285,13 @@ impl rustls::client::danger::ServerCertVerifier for Careless {
 }
 
 #[tokio::test]
-async fn a_dialler_refuses_a_peer_with_another_key() {
+async fn client_rejects_a_peer_with_the_wrong_key() {
     let (a, b, c) = (
         TestNode::start(1).await,
         TestNode::start(2).await,
         TestNode::start(3).await,
     );
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     // Expect c's key at b's address.
     let mut wrong = members(&[&a, &b]);
     wrong.insert(
@@ -324,8 +327,8 @@ async fn a_dialler_refuses_a_peer_with_another_key() {
         .await
         .unwrap();
     assert_eq!(seen, b.key.public_key());
-    let refused = a.peers.join_channel(&address, pins(b"other")).await;
-    let error = refused.err().unwrap().to_string();
+    let result = a.peers.join_channel(&address, pins(b"other")).await;
+    let error = result.err().unwrap().to_string();
     assert!(error.contains("does not match the pinned key"), "{error}");
     for node in [a, b, c] {
         node.stop().await;
@@ -333,10 +336,10 @@ async fn a_dialler_refuses_a_peer_with_another_key() {
 }
 
 #[tokio::test]
-async fn another_cluster_is_refused() {
+async fn another_cluster_is_rejected() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     a.peers.set_cluster_id([1; 16]);
     for (method, code) in call_all(a.peers.raft_client(2).unwrap()).await {
         assert_eq!(code, Some(Code::FailedPrecondition), "{method}");
@@ -352,33 +355,33 @@ async fn another_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn nobody_votes_in_the_quiet_period_and_nobody_for_others() {
+async fn votes_are_rejected_after_restart_and_for_other_nodes() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut client = a.peers.raft_client(2).unwrap();
     b.handler.votes_allowed.store(false, Ordering::SeqCst);
-    for refused in [
-        client.vote(vote_of(1)).await,
-        client.pre_vote(vote_of(1)).await,
+    for result in [
+        client.vote(vote_for(1)).await,
+        client.pre_vote(vote_for(1)).await,
     ] {
-        assert_eq!(refused.unwrap_err().code(), Code::Unavailable);
+        assert_eq!(result.unwrap_err().code(), Code::Unavailable);
     }
     b.handler.votes_allowed.store(true, Ordering::SeqCst);
-    for refused in [
-        client.vote(vote_of(3)).await,
-        client.pre_vote(vote_of(3)).await,
+    for result in [
+        client.vote(vote_for(3)).await,
+        client.pre_vote(vote_for(3)).await,
     ] {
-        assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(result.unwrap_err().code(), Code::PermissionDenied);
     }
-    let granted = client.vote(vote_of(1)).await.unwrap().into_inner();
+    let granted = client.vote(vote_for(1)).await.unwrap().into_inner();
     assert!(granted.granted);
     a.stop().await;
     b.stop().await;
 }
 
 #[tokio::test]
-async fn a_pre_vote_that_reaches_nobody_is_an_error() {
+async fn undelivered_pre_vote_is_an_error() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     // An address with no listener.
@@ -389,7 +392,7 @@ async fn a_pre_vote_that_reaches_nobody_is_an_error() {
         ..Default::default()
     };
     drop(closed);
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut factory = NetworkFactory::new(a.peers.clone());
     let option = RPCOption::new(Duration::from_secs(2));
     let vote = VoteRequest::new(Vote::new(1, 1), None);
@@ -410,9 +413,9 @@ async fn a_pre_vote_that_reaches_nobody_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_membership_of_old_does_not_lock_the_leader_out() {
+async fn old_membership_does_not_lock_out_the_leader() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     // A joining node replays memberships that do not include it yet.
     b.peers.update(&BTreeMap::new());
     let mut client = a.peers.raft_client(2).unwrap();
@@ -422,7 +425,7 @@ async fn a_membership_of_old_does_not_lock_the_leader_out() {
 }
 
 #[tokio::test]
-async fn a_member_that_was_away_learns_of_a_new_one_from_one_that_it_knows() {
+async fn stale_member_learns_of_new_member_from_a_peer() {
     let (new, away, known) = (
         TestNode::start(1).await,
         TestNode::start(2).await,
@@ -455,9 +458,9 @@ async fn a_member_that_was_away_learns_of_a_new_one_from_one_that_it_knows() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_members_connections_is_told() {
+async fn member_disconnect_is_reported() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut disconnects = b.peers.disconnects();
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();

@@ -8,7 +8,7 @@ use tenure_proto::internal::{self, operation};
 use tenure_raft::peer_server::RaftHandle;
 use tenure_raft::types::{Command, NodeId};
 
-use crate::support::{TestNode, acquaint, members, soon, until};
+use crate::support::{TestNode, members, soon, trust_each_other, until};
 
 /// Returns a command with one transaction that writes `size` bytes.
 fn command(first_revision: u64, size: usize) -> Command {
@@ -32,7 +32,7 @@ fn command(first_revision: u64, size: usize) -> Command {
     Command(command.encode_to_vec().into())
 }
 
-async fn applied(nodes: &[&TestNode], revision: u64) {
+async fn wait_for_revision(nodes: &[&TestNode], revision: u64) {
     until("everyone applied", || async {
         nodes.iter().all(|node| {
             node.state
@@ -43,7 +43,7 @@ async fn applied(nodes: &[&TestNode], revision: u64) {
     .await;
 }
 
-async fn leader_is(node: &TestNode, leader: NodeId) {
+async fn wait_for_leader(node: &TestNode, leader: NodeId) {
     let raft = node.handler.raft.get().unwrap();
     until("the leader is known", || async {
         raft.current_leader().await == Some(leader)
@@ -68,20 +68,20 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
         TestNode::start(3).await,
     ];
     let all: Vec<&TestNode> = nodes.iter().collect();
-    acquaint(&all);
+    trust_each_other(&all);
     for node in &all {
         node.start_raft().await;
     }
     let raft = nodes[0].handler.raft.get().unwrap();
     raft.initialize(members(&all)).await.unwrap();
     raft.trigger().elect(true).await.unwrap();
-    leader_is(&nodes[2], 1).await;
+    wait_for_leader(&nodes[2], 1).await;
 
     for revision in 1..=50 {
         let size = if revision % 10 == 0 { 1 << 20 } else { 100 };
         write(raft, command(revision, size)).await;
     }
-    applied(&all, 50).await;
+    wait_for_revision(&all, 50).await;
 
     // A new member receives the purged entries as a snapshot.
     raft.trigger().snapshot().await.unwrap();
@@ -101,21 +101,21 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
     .await;
     let joiner = TestNode::start(4).await;
     let everyone: Vec<&TestNode> = nodes.iter().chain([&joiner]).collect();
-    acquaint(&everyone);
+    trust_each_other(&everyone);
     joiner.start_raft().await;
     soon("the learner", raft.add_learner(4, joiner.member(), true))
         .await
         .unwrap();
-    applied(&[&joiner], 50).await;
+    wait_for_revision(&[&joiner], 50).await;
     write(raft, command(51, 100)).await;
-    applied(&everyone, 51).await;
+    wait_for_revision(&everyone, 51).await;
 
     raft.trigger().transfer_leader(2).await.unwrap();
-    leader_is(&nodes[2], 2).await;
+    wait_for_leader(&nodes[2], 2).await;
     let raft = nodes[1].handler.raft.get().unwrap();
-    leader_is(&nodes[1], 2).await;
+    wait_for_leader(&nodes[1], 2).await;
     write(raft, command(52, 100)).await;
-    applied(&everyone, 52).await;
+    wait_for_revision(&everyone, 52).await;
 
     for node in nodes {
         node.stop().await;

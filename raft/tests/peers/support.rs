@@ -236,7 +236,7 @@ pub fn members(nodes: &[&TestNode]) -> BTreeMap<NodeId, Member> {
 }
 
 /// Makes these nodes trust one another.
-pub fn acquaint(nodes: &[&TestNode]) {
+pub fn trust_each_other(nodes: &[&TestNode]) {
     let members = members(nodes);
     for node in nodes {
         node.peers.update(&members);

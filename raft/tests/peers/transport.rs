@@ -18,7 +18,7 @@ use tenure_raft::{
 use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream, time::Instant};
 use tonic::Code;
 
-use crate::support::{TestNode, acquaint, members, soon};
+use crate::support::{TestNode, members, soon, trust_each_other};
 
 fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
     AppendEntriesRequest {
@@ -48,25 +48,29 @@ impl<S: Stream + Unpin> Stream for Watched<S> {
 }
 
 #[tokio::test]
-async fn appends_are_answered_in_order_and_end_with_their_requests() {
+async fn append_stream_yields_one_response_per_request() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut factory = NetworkFactory::new(a.peers.clone());
     let mut network = factory.new_client(2, &b.member()).await;
     let requests = stream::iter((0..100).map(|_| heartbeat()));
-    let answers = network.stream_append(requests, option()).await.unwrap();
-    let answers: Vec<_> = soon("all responses", answers.collect()).await;
-    assert_eq!(answers.len(), 100);
-    assert!(answers.iter().all(|answer| matches!(answer, Ok(Ok(None)))));
+    let responses = network.stream_append(requests, option()).await.unwrap();
+    let responses: Vec<_> = soon("all responses", responses.collect()).await;
+    assert_eq!(responses.len(), 100);
+    assert!(
+        responses
+            .iter()
+            .all(|response| matches!(response, Ok(Ok(None))))
+    );
 
     let mut network = factory.new_heartbeat_client(2, &b.member()).await;
-    let answers = network
+    let responses = network
         .stream_append(stream::iter([heartbeat()]), option())
         .await
         .unwrap();
     assert_eq!(
-        soon("the response", answers.collect::<Vec<_>>())
+        soon("the response", responses.collect::<Vec<_>>())
             .await
             .len(),
         1
@@ -76,10 +80,10 @@ async fn appends_are_answered_in_order_and_end_with_their_requests() {
 }
 
 #[tokio::test]
-async fn an_idle_append_stream_rests_and_lets_go_of_its_requests() {
+async fn idle_append_stream_stays_open_and_drops_its_input() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut factory = NetworkFactory::new(a.peers.clone());
     let mut network = factory.new_heartbeat_client(2, &b.member()).await;
     let alive = Arc::new(());
@@ -88,13 +92,13 @@ async fn an_idle_append_stream_rests_and_lets_go_of_its_requests() {
         alive.clone(),
     );
     let option = RPCOption::new(Duration::from_millis(200));
-    let mut answers = network.stream_append(requests, option).await.unwrap();
-    assert!(matches!(answers.next().await, Some(Ok(Ok(None)))));
+    let mut responses = network.stream_append(requests, option).await.unwrap();
+    assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     // No response is outstanding, so the stream does not time out.
-    let rest = tokio::time::timeout(Duration::from_millis(600), answers.next()).await;
+    let rest = tokio::time::timeout(Duration::from_millis(600), responses.next()).await;
     assert!(rest.is_err(), "{rest:?}");
     assert_eq!(Arc::strong_count(&alive), 2);
-    drop(answers);
+    drop(responses);
     // The request stream is dropped immediately, without waiting for HTTP/2.
     assert_eq!(Arc::strong_count(&alive), 1);
     a.stop().await;
@@ -102,7 +106,7 @@ async fn an_idle_append_stream_rests_and_lets_go_of_its_requests() {
 }
 
 #[tokio::test]
-async fn a_peer_that_stands_still_is_a_timeout() {
+async fn unresponsive_peer_times_out() {
     let a = TestNode::start(1).await;
     // A listener that never responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -123,27 +127,27 @@ async fn a_peer_that_stands_still_is_a_timeout() {
 }
 
 #[tokio::test]
-async fn a_peer_that_died_is_unreachable_long_before_a_deadline() {
+async fn dead_peer_is_unreachable_before_the_deadline() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut factory = NetworkFactory::new(a.peers.clone());
     let node = b.member();
     let mut network = factory.new_client(2, &node).await;
     let requests = stream::iter([heartbeat()]).chain(stream::pending());
     let option = RPCOption::new(Duration::from_secs(600));
-    let mut answers = network
+    let mut responses = network
         .stream_append(Box::pin(requests), option.clone())
         .await
         .unwrap();
-    assert!(matches!(answers.next().await, Some(Ok(Ok(None)))));
+    assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     b.stop().await;
-    let error = soon("the end", answers.next()).await;
+    let error = soon("the end", responses.next()).await;
     assert!(
         matches!(error, Some(Err(RPCError::Unreachable(_))) | None),
         "{error:?}"
     );
-    drop(answers);
+    drop(responses);
     let error = network
         .stream_append(stream::iter([heartbeat()]), option)
         .await
@@ -154,10 +158,10 @@ async fn a_peer_that_died_is_unreachable_long_before_a_deadline() {
 }
 
 #[tokio::test]
-async fn entries_with_a_gap_and_foreign_leaderships_are_refused() {
+async fn gaps_and_other_nodes_votes_are_rejected() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut client = a.peers.raft_client(2).unwrap();
     let vote = |node_id, committed| {
         Some(tenure_proto::internal::Vote {
@@ -191,8 +195,8 @@ async fn entries_with_a_gap_and_foreign_leaderships_are_refused() {
         (foreign, Code::PermissionDenied),
         (candidate, Code::InvalidArgument),
     ] {
-        let answers = client.append(tokio_stream::iter([request])).await.unwrap();
-        let status = answers.into_inner().message().await.unwrap_err();
+        let responses = client.append(tokio_stream::iter([request])).await.unwrap();
+        let status = responses.into_inner().message().await.unwrap_err();
         assert_eq!(status.code(), code, "{status}");
     }
     a.stop().await;
@@ -200,9 +204,9 @@ async fn entries_with_a_gap_and_foreign_leaderships_are_refused() {
 }
 
 #[tokio::test]
-async fn callers_that_never_finish_a_handshake_block_nobody() {
+async fn idle_handshakes_do_not_block_members() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut idle = Vec::new();
     for _ in 0..32 {
         idle.push(TcpStream::connect(b.address).await.unwrap());
@@ -218,17 +222,17 @@ async fn callers_that_never_finish_a_handshake_block_nobody() {
 }
 
 #[tokio::test]
-async fn a_server_stops_though_streams_are_open() {
+async fn server_stops_with_open_streams() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    acquaint(&[&a, &b]);
+    trust_each_other(&[&a, &b]);
     let mut client = a.peers.raft_client(2).unwrap();
-    let answers = client
+    let responses = client
         .append(stream::pending::<AppendRequest>())
         .await
         .unwrap();
     b.stop().await;
-    drop(answers);
+    drop(responses);
     a.stop().await;
 }
 
@@ -245,7 +249,7 @@ fn issue(ca: &rcgen::Issuer<'_, rcgen::KeyPair>) -> OperatorCertificate {
     }
 }
 
-fn authority() -> (String, rcgen::Issuer<'static, rcgen::KeyPair>) {
+fn generate_ca() -> (String, rcgen::Issuer<'static, rcgen::KeyPair>) {
     let key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::new(vec![]).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -254,19 +258,19 @@ fn authority() -> (String, rcgen::Issuer<'static, rcgen::KeyPair>) {
 }
 
 #[tokio::test]
-async fn an_operators_authority_is_demanded_on_top_of_the_pinned_key() {
-    let (ca_pem, ca) = authority();
-    let (_, other_ca) = authority();
-    let under = |issuer: &rcgen::Issuer<'_, rcgen::KeyPair>| PeerTlsOptions {
+async fn configured_ca_is_required_in_addition_to_the_pinned_key() {
+    let (ca_pem, ca) = generate_ca();
+    let (_, other_ca) = generate_ca();
+    let signed_by = |issuer: &rcgen::Issuer<'_, rcgen::KeyPair>| PeerTlsOptions {
         ca_pem: Some(ca_pem.clone().into_bytes()),
         certificate: Some(issue(issuer)),
     };
-    let a = TestNode::start_with(1, under(&ca)).await;
-    let b = TestNode::start_with(2, under(&ca)).await;
-    let impostor = TestNode::start_with(3, under(&other_ca)).await;
+    let a = TestNode::start_with(1, signed_by(&ca)).await;
+    let b = TestNode::start_with(2, signed_by(&ca)).await;
+    let impostor = TestNode::start_with(3, signed_by(&other_ca)).await;
     let self_signed = TestNode::start(4).await;
     let all = [&a, &b, &impostor, &self_signed];
-    acquaint(&all);
+    trust_each_other(&all);
 
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();

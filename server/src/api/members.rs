@@ -23,22 +23,22 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
 use crate::{
-    audit::{AuditedHeader, CallRecord},
-    backup::{self, File},
+    audit::{AuditCollector, AuditedHeader},
+    backup::{self, SnapshotUpload},
     config::UnauthenticatedAccess,
     error::Error,
     limits::RESTORE_IDLE_MS,
-    operations::{self, Method},
+    operations::{self, MethodHandler},
     pipeline::{
-        Access, CallOptions, Context, ListOptions, ListWindow, Pipeline, RawParameters, Wrap,
-        older_leader::UNKNOWN_FORWARDED_METHOD,
+        Access, CallOptions, Context, ListOptions, ListWindow, Pipeline, RawParameters,
+        WrapSettings, older_leader::UNKNOWN_FORWARDED_METHOD,
     },
 };
 
 /// Executes forwarded calls. The pipeline is set once it has been constructed.
-pub struct Receiver(pub Arc<OnceLock<Arc<Pipeline>>>);
+pub struct ForwardReceiver(pub Arc<OnceLock<Arc<Pipeline>>>);
 
-impl Receiver {
+impl ForwardReceiver {
     /// Returns the gRPC service for the peer port.
     pub fn service(self) -> ForwardServiceServer<Self> {
         ForwardServiceServer::new(self)
@@ -48,13 +48,13 @@ impl Receiver {
 }
 
 #[tonic::async_trait]
-impl ForwardService for Receiver {
+impl ForwardService for ForwardReceiver {
     async fn forward(
         &self,
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
         let mut request = request.into_inner();
-        let context = context_of(&mut request)?;
+        let context = forwarded_context(&mut request)?;
         let pipeline = self.0.get().ok_or_else(Error::no_active_node)?;
         let span = tracing::info_span!(
             "forwarded",
@@ -63,19 +63,20 @@ impl ForwardService for Receiver {
             peer = context.remote,
         );
         let unknown = || Error::invalid_argument(UNKNOWN_FORWARDED_METHOD);
-        let Some(Method::Call(read)) = operations::forwarded_method(&request.method) else {
+        let Some(MethodHandler::Call(decode)) = operations::forwarded_method(&request.method)
+        else {
             return Err(unknown().into());
         };
-        let call = read(request.body);
+        let call = decode(request.body);
         let call =
             call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
         // Node-local calls are never forwarded.
-        if call.kind().access == Access::Here {
+        if call.kind().access == Access::Local {
             return Err(unknown().into());
         }
-        let answer = pipeline.serve(&*call, &context).instrument(span).await?;
-        let is_wrapped = answer.wrap_info().is_some();
-        let bytes = answer.into_bytes();
+        let response = pipeline.serve(&*call, &context).instrument(span).await?;
+        let is_wrapped = response.wrap_info().is_some();
+        let bytes = response.into_bytes();
         let (body, wrap_info) = match is_wrapped {
             true => (Bytes::new(), bytes),
             false => (bytes, Bytes::new()),
@@ -100,10 +101,10 @@ impl ForwardService for Receiver {
         let Some(Part::Call(mut call)) = first.and_then(|first| first.part) else {
             return Err(malformed());
         };
-        let context = context_of(&mut call)?;
+        let context = forwarded_context(&mut call)?;
         let options = v1::RestoreOptions::decode(call.body).map_err(|_| malformed())?;
         let pipeline = self.0.get().ok_or_else(Error::no_active_node)?;
-        let file: File = Box::pin(parts.map(move |part| match part?.part {
+        let file: SnapshotUpload = Box::pin(parts.map(move |part| match part?.part {
             Some(Part::Data(data)) => Ok(data),
             _ => Err(malformed()),
         }));
@@ -113,7 +114,7 @@ impl ForwardService for Receiver {
             request_id = context.trace_id,
             peer = context.remote,
         );
-        let restored = backup::restore_here(pipeline, options, &context, file);
+        let restored = backup::restore_locally(pipeline, options, &context, file);
         let body = restored.instrument(span).await?.encode_to_vec().into();
         Ok(Response::new(ForwardResponse {
             body,
@@ -123,16 +124,16 @@ impl ForwardService for Receiver {
 }
 
 /// Builds the context of a forwarded call, including its caller and deadline.
-fn context_of(request: &mut ForwardRequest) -> Result<Context, Status> {
+fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
     if request.format > FORMAT + u32::from(request.wrap.is_some()) {
         return Err(Error::internal(
             "the call was forwarded by a newer node in an unsupported format",
         )
         .into());
     }
-    let left = Duration::from_millis(request.timeout_ms);
+    let remaining = Duration::from_millis(request.timeout_ms);
     // A restore has the longest deadline, so no member legitimately sends a longer timeout.
-    let deadline = Instant::now() + left.min(Duration::from_millis(RESTORE_MS_MAX));
+    let deadline = Instant::now() + remaining.min(Duration::from_millis(RESTORE_MS_MAX));
     let after = std::mem::take(&mut request.list_after);
     let mut context = Context::forwarded(
         &request.token,
@@ -163,10 +164,10 @@ fn context_of(request: &mut ForwardRequest) -> Result<Context, Status> {
         value: header.value,
         hashed: header.hashed,
     });
-    context.audit = CallRecord::passed_on(headers.collect());
+    context.audit = AuditCollector::forwarded(headers.collect());
     if let Some(wrap) = request.wrap.take() {
         let ttl = Ttl::from_seconds(wrap.ttl_seconds);
-        context.wrap = Some(Wrap {
+        context.wrap = Some(WrapSettings {
             ttl: ttl.map_err(|error| Error::invalid_argument(error.to_string()))?,
             path: wrap.path,
         });

@@ -8,10 +8,10 @@ mod router;
 
 use std::sync::Arc;
 
-pub use members::Receiver;
+pub use members::ForwardReceiver;
 pub use router::ApiRouter;
 
-use crate::{backup::Saves, pipeline::Pipeline, streams::Streams};
+use crate::{backup::SnapshotSaver, pipeline::Pipeline, streams::Streams};
 
 /// The server components that the adapters call.
 pub struct Services {
@@ -20,5 +20,5 @@ pub struct Services {
     /// The open `KeepAlive` and `Watch` streams.
     pub streams: Streams,
     /// The snapshot downloads in progress.
-    pub saves: Saves,
+    pub saves: SnapshotSaver,
 }

@@ -14,7 +14,7 @@ use tower::Service;
 
 use super::{Services, grpc::GrpcApi, http};
 use crate::{
-    audit::{Incoming, code_of},
+    audit::{IncomingRequest, response_code},
     config::UnauthenticatedAccess,
 };
 
@@ -57,31 +57,34 @@ impl Service<Request<Body>> for ApiRouter {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         request.extensions_mut().insert(self.unauthenticated_access);
         let audit = Arc::clone(&self.http.pipeline.audit);
-        let incoming = audit.is_on().then(|| {
+        let incoming = audit.is_enabled().then(|| {
             let path = http::logical_path(request.uri().path());
-            Incoming::of(&mut request, path)
+            IncomingRequest::capture(&mut request, path)
         });
-        let answer = self.answer(request);
+        let response = self.route_request(request);
         let Some(incoming) = incoming else {
-            return answer;
+            return response;
         };
         Either::Right(Box::pin(async move {
-            let answer = answer.await;
-            let code = answer.as_ref().map_or(Code::Ok, code_of);
+            let response = response.await;
+            let code = response.as_ref().map_or(Code::Ok, response_code);
             incoming.end(&audit, code).await;
-            answer
+            response
         }))
     }
 }
 
 impl ApiRouter {
-    fn answer(&mut self, request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
-        match Protocol::of(&request) {
+    fn route_request(
+        &mut self,
+        request: Request<Body>,
+    ) -> <Self as Service<Request<Body>>>::Future {
+        match Protocol::from_request(&request) {
             Protocol::Grpc => Either::Left(self.grpc.call(request)),
             Protocol::Http => {
                 let services = Arc::clone(&self.http);
-                let answer = async move { Ok(http::answer(services, request).await) };
-                Either::Right(Box::pin(answer))
+                let response = async move { Ok(http::handle_request(services, request).await) };
+                Either::Right(Box::pin(response))
             }
         }
     }

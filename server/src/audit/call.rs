@@ -7,16 +7,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use http::HeaderMap;
 use tenure_backends::AuditedFields;
 use tenure_core::{
-    audit::Made,
+    audit::CreatedRecords,
     barrier::Barrier,
-    mount::answering,
+    mount::mount_for_path,
     policy::{DecidingRule, Operation},
     state::MountRecord,
-    token::{self, Caller, RequiredAccess},
+    token::{self, CallerToken, RequiredAccess},
     types::Path,
 };
 
-use super::incoming::Incoming;
+use super::incoming::IncomingRequest;
 use crate::error::Error;
 
 /// A request header that is included in audit records. It has no `Debug`, because it may be secret.
@@ -32,18 +32,18 @@ pub struct AuditedHeader {
 
 /// Collects the audit details of one request.
 #[derive(Default)]
-pub struct CallRecord {
-    incoming: Option<Arc<Incoming>>,
-    noted: Mutex<Noted>,
+pub struct AuditCollector {
+    incoming: Option<Arc<IncomingRequest>>,
+    details: Mutex<AuditDetails>,
 }
 
 /// The audit details collected so far.
 #[derive(Clone, Default)]
-pub struct Noted {
+pub struct AuditDetails {
     /// The barrier used to hash values. It stays available even if this request seals the node.
     pub barrier: Option<Arc<Barrier>>,
     /// The authenticated caller.
-    pub caller: Option<Caller>,
+    pub caller: Option<CallerToken>,
     /// The logical path.
     pub path: String,
     /// The operation on that path.
@@ -59,16 +59,16 @@ pub struct Noted {
     /// The headers to include in records.
     pub headers: Vec<AuditedHeader>,
     /// Whether the request record has been written.
-    pub is_begun: bool,
+    pub is_request_recorded: bool,
     /// Whether the request was forwarded, so that another node records its response.
-    pub is_elsewhere: bool,
+    pub is_forwarded: bool,
     /// What the request's transaction created.
-    pub made: Made,
+    pub created: CreatedRecords,
 }
 
-impl CallRecord {
+impl AuditCollector {
     /// Creates the collector for a request that arrived on a client listener.
-    pub fn of(incoming: Option<Arc<Incoming>>) -> Self {
+    pub fn new(incoming: Option<Arc<IncomingRequest>>) -> Self {
         Self {
             incoming,
             ..Self::default()
@@ -76,28 +76,28 @@ impl CallRecord {
     }
 
     /// Creates the collector for a forwarded request, with the headers that the standby received.
-    pub fn passed_on(headers: Vec<AuditedHeader>) -> Self {
+    pub fn forwarded(headers: Vec<AuditedHeader>) -> Self {
         let record = Self::default();
-        record.now().headers = headers;
+        record.lock_details().headers = headers;
         record
     }
 
-    fn now(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_details(&self) -> MutexGuard<'_, AuditDetails> {
+        self.details.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns whether the request record has been written.
-    pub fn is_begun(&self) -> bool {
-        self.now().is_begun
+    pub fn is_request_recorded(&self) -> bool {
+        self.lock_details().is_request_recorded
     }
 
     /// Returns a copy of the details collected so far.
-    pub fn noted(&self) -> Noted {
-        self.now().clone()
+    pub fn details(&self) -> AuditDetails {
+        self.lock_details().clone()
     }
 
     /// Returns the incoming request, if it arrived on this node's listener.
-    pub fn incoming(&self) -> Option<&Incoming> {
+    pub fn incoming(&self) -> Option<&IncomingRequest> {
         self.incoming.as_deref()
     }
 
@@ -108,64 +108,64 @@ impl CallRecord {
 
     /// Sets the path and resolves its mount in the state used for authorization. Resets the details
     /// from any earlier attempt.
-    pub fn leads_to(&self, path: String, judged_by: token::Context<'_>, barrier: &Arc<Barrier>) {
+    pub fn set_path(&self, path: String, auth_context: token::Context<'_>, barrier: &Arc<Barrier>) {
         // Use a separate view, so that reads for auditing do not enter the request's read set.
-        let view = judged_by.view.again();
+        let view = auth_context.view.fork();
         let context = token::Context {
             view: &view,
-            ..judged_by
+            ..auth_context
         };
         let logical = Path::parse_logical(path.trim_end_matches('/')).ok();
-        let mount = logical.and_then(|path| answering(context, &path).ok()?);
-        let headers = self.headers_in(context);
-        let mut now = self.now();
-        now.headers.extend(headers);
-        *now = Noted {
+        let mount = logical.and_then(|path| mount_for_path(context, &path).ok()?);
+        let headers = self.collect_headers(context);
+        let mut details = self.lock_details();
+        details.headers.extend(headers);
+        *details = AuditDetails {
             barrier: Some(Arc::clone(barrier)),
             path,
             mount,
-            headers: std::mem::take(&mut now.headers),
-            is_begun: now.is_begun,
-            ..Noted::default()
+            headers: std::mem::take(&mut details.headers),
+            is_request_recorded: details.is_request_recorded,
+            ..AuditDetails::default()
         };
     }
 
     /// Returns the incoming headers to audit, or none if they have been collected already.
-    fn headers_in(&self, context: token::Context<'_>) -> Vec<AuditedHeader> {
-        let sent = self.incoming().map(|incoming| &incoming.headers);
-        match sent.filter(|_| self.now().headers.is_empty()) {
-            Some(sent) => audited_headers(sent, context),
+    fn collect_headers(&self, context: token::Context<'_>) -> Vec<AuditedHeader> {
+        let received = self.incoming().map(|incoming| &incoming.headers);
+        match received.filter(|_| self.lock_details().headers.is_empty()) {
+            Some(received) => audited_headers(received, context),
             None => Vec::new(),
         }
     }
 
     /// Collects only the headers, for a request that another node authorizes.
-    pub fn shows_headers(&self, context: token::Context<'_>) {
-        let headers = self.headers_in(context);
-        self.now().headers.extend(headers);
+    pub fn capture_headers(&self, context: token::Context<'_>) {
+        let headers = self.collect_headers(context);
+        self.lock_details().headers.extend(headers);
     }
 
     /// Sets the authenticated caller.
-    pub fn set_caller(&self, caller: &Caller) {
-        self.now().caller = Some(caller.clone());
+    pub fn set_caller(&self, caller: &CallerToken) {
+        self.lock_details().caller = Some(caller.clone());
     }
 
     /// Records the authorization result and the deciding rule.
-    pub fn judged(
+    pub fn set_authorization(
         &self,
         context: token::Context<'_>,
-        caller: &Caller,
+        caller: &CallerToken,
         access: Result<RequiredAccess<'_>, &Error>,
     ) {
         let is_allowed = access.is_ok();
         let (operation, rule) = match access {
             Ok(access) => {
-                let folder = match access.operation.lists() && !access.path.ends_with('/') {
+                let suffix = match access.operation.is_list() && !access.path.ends_with('/') {
                     true => "/",
                     false => "",
                 };
-                let path = [&access.path, folder].concat();
-                let view = context.view.again();
+                let path = [&access.path, suffix].concat();
+                let view = context.view.fork();
                 let context = token::Context {
                     view: &view,
                     ..context
@@ -179,30 +179,30 @@ impl CallRecord {
                 None => return,
             },
         };
-        let mut now = self.now();
-        (now.allowed, now.operation, now.rule) = (Some(is_allowed), operation, rule);
-        now.fields = operation.and_then(|operation| now.fields_for(operation));
+        let mut details = self.lock_details();
+        (details.allowed, details.operation, details.rule) = (Some(is_allowed), operation, rule);
+        details.fields = operation.and_then(|operation| details.fields_for(operation));
     }
 
     /// Records that the request needs no token on this listener.
     pub fn set_unauthenticated(&self, operation: Operation) {
-        let mut now = self.now();
-        (now.allowed, now.operation, now.rule) = (Some(true), Some(operation), None);
-        now.caller = None;
-        now.fields = now.fields_for(operation);
+        let mut details = self.lock_details();
+        (details.allowed, details.operation, details.rule) = (Some(true), Some(operation), None);
+        details.caller = None;
+        details.fields = details.fields_for(operation);
     }
 
     /// Marks the request record as written, and stores what the transaction is about to create.
-    pub fn begins(&self, made: Made) {
-        let mut now = self.now();
-        (now.is_begun, now.made) = (true, made);
+    pub fn mark_request_recorded(&self, created: CreatedRecords) {
+        let mut details = self.lock_details();
+        (details.is_request_recorded, details.created) = (true, created);
         self.mark_recorded();
     }
 
     /// Sets whether another node serves the request and records its response.
-    pub fn set_forwarded(&self, elsewhere: bool) {
-        self.now().is_elsewhere = elsewhere;
-        if elsewhere {
+    pub fn set_forwarded(&self, forwarded: bool) {
+        self.lock_details().is_forwarded = forwarded;
+        if forwarded {
             self.mark_recorded();
         }
     }
@@ -215,29 +215,34 @@ impl CallRecord {
     }
 }
 
-impl Noted {
+impl AuditDetails {
     /// Returns the endpoint's audit field settings. A wrapped response comes from another path,
     /// whose fields are unknown here.
     fn fields_for(&self, operation: Operation) -> Option<AuditedFields> {
         if self.path.starts_with("sys/wrapping/") {
             return None;
         }
-        let of_mount = |mount| AuditedFields::of(mount, &self.path, operation);
-        Some(self.mount.as_ref().map(of_mount).unwrap_or_default())
+        let fields_for_mount = |mount| AuditedFields::for_request(mount, &self.path, operation);
+        Some(
+            self.mount
+                .as_ref()
+                .map(fields_for_mount)
+                .unwrap_or_default(),
+        )
     }
 }
 
 /// Returns the received headers that are configured for auditing.
-fn audited_headers(sent: &HeaderMap, context: token::Context<'_>) -> Vec<AuditedHeader> {
-    let shown = context
+fn audited_headers(received: &HeaderMap, context: token::Context<'_>) -> Vec<AuditedHeader> {
+    let audited = context
         .cache
         .audited_headers
-        .of(context.view)
+        .singleton(context.view)
         .ok()
         .flatten();
-    let shown = shown.iter().flat_map(|shown| shown.iter());
-    let headers = shown.flat_map(|(name, hashed)| {
-        let values = sent.get_all(name.as_str()).iter();
+    let audited = audited.iter().flat_map(|audited| audited.iter());
+    let headers = audited.flat_map(|(name, hashed)| {
+        let values = received.get_all(name.as_str()).iter();
         values.map(|value| AuditedHeader {
             name: name.clone(),
             value: String::from_utf8_lossy(value.as_bytes()).into_owned(),

@@ -18,36 +18,36 @@ use crate::{
     limits::{AUDIT_BATCH_BYTES, AUDIT_QUEUED_BYTES_MAX, AUDIT_RETRY_MS, AUDIT_WRITE_MS_MAX},
 };
 
-const WAIT: Duration = Duration::from_millis(AUDIT_WRITE_MS_MAX);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(AUDIT_WRITE_MS_MAX);
 
 /// An enabled audit device. When it is dropped, its thread writes the queued records and exits.
 pub struct Device {
     /// The device's configuration.
     pub config: AuditDevice,
-    jobs: Sender<Job>,
-    condition: Arc<Condition>,
+    jobs: Sender<WriteJob>,
+    health: Arc<DeviceHealth>,
 }
 
 /// Set if a request was rejected because no device wrote its record in time. Devices then skip the
 /// record.
-pub(super) type Refused = Arc<AtomicBool>;
+pub(super) type RejectedFlag = Arc<AtomicBool>;
 
-struct Job {
+struct WriteJob {
     lines: Vec<u8>,
-    refused: Refused,
+    rejected: RejectedFlag,
     written: oneshot::Sender<bool>,
 }
 
 /// A device's health, shared with its thread.
 #[derive(Default)]
-struct Condition {
-    now: Mutex<Now>,
+struct DeviceHealth {
+    status: Mutex<IoStatus>,
     /// The size of the queued records, in bytes.
     queued: AtomicUsize,
 }
 
 #[derive(Default)]
-struct Now {
+struct IoStatus {
     /// When the current open or write started.
     busy_since: Option<Instant>,
     /// The error from the last open or write, if it failed.
@@ -59,20 +59,20 @@ impl Device {
     /// inherited from the device that it replaces, so that a reload alone does not make the node
     /// look healthy.
     pub(super) fn start(config: AuditDevice, problem: Option<String>) -> Self {
-        let (jobs, given) = channel();
-        let condition = Arc::new(Condition::default());
-        condition.now().error = problem;
-        let (sink, of_thread) = (Sink::new(config.file.clone()), Arc::clone(&condition));
+        let (jobs, receiver) = channel();
+        let health = Arc::new(DeviceHealth::default());
+        health.lock_status().error = problem;
+        let (sink, thread_health) = (Sink::new(config.file.clone()), Arc::clone(&health));
         let started = std::thread::Builder::new()
             .name("audit".into())
-            .spawn(move || run(sink, &given, &of_thread));
+            .spawn(move || run(sink, &receiver, &thread_health));
         if let Err(error) = started {
-            condition.now().error = Some(error.to_string());
+            health.lock_status().error = Some(error.to_string());
         }
         Self {
             config,
             jobs,
-            condition,
+            health,
         }
     }
 
@@ -81,72 +81,72 @@ impl Device {
     pub(super) fn write(
         &self,
         lines: Vec<u8>,
-        refused: &Refused,
+        rejected: &RejectedFlag,
     ) -> impl Future<Output = bool> + Send + use<> {
-        let done = self.queue(lines, refused);
+        let done = self.queue(lines, rejected);
         async move {
             match done {
-                Some(done) => matches!(timeout(WAIT, done).await, Ok(Ok(true))),
+                Some(done) => matches!(timeout(WRITE_TIMEOUT, done).await, Ok(Ok(true))),
                 None => false,
             }
         }
     }
 
-    fn queue(&self, lines: Vec<u8>, refused: &Refused) -> Option<oneshot::Receiver<bool>> {
-        let queued = &self.condition.queued;
-        if self.condition.hangs() || queued.load(Ordering::Relaxed) > AUDIT_QUEUED_BYTES_MAX {
+    fn queue(&self, lines: Vec<u8>, rejected: &RejectedFlag) -> Option<oneshot::Receiver<bool>> {
+        let queued = &self.health.queued;
+        if self.health.is_hung() || queued.load(Ordering::Relaxed) > AUDIT_QUEUED_BYTES_MAX {
             return None;
         }
         let (written, done) = oneshot::channel();
-        let refused = Arc::clone(refused);
+        let rejected = Arc::clone(rejected);
         queued.fetch_add(lines.len(), Ordering::Relaxed);
-        let job = Job {
+        let job = WriteJob {
             lines,
-            refused,
+            rejected,
             written,
         };
         self.jobs.send(job).ok().map(|()| done)
     }
 
     /// Returns whether the target can be opened.
-    pub(super) async fn opens(&self) -> bool {
-        self.write(Vec::new(), &Refused::default()).await
+    pub(super) async fn can_open(&self) -> bool {
+        self.write(Vec::new(), &RejectedFlag::default()).await
     }
 
     /// Returns the device's current error, if any.
     pub(super) fn problem(&self) -> Option<String> {
-        match self.condition.hangs() {
+        match self.health.is_hung() {
             true => Some("the device is not responding".to_owned()),
-            false => self.condition.now().error.clone(),
+            false => self.health.lock_status().error.clone(),
         }
     }
 }
 
-impl Condition {
-    fn now(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+impl DeviceHealth {
+    fn lock_status(&self) -> MutexGuard<'_, IoStatus> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn hangs(&self) -> bool {
-        let since = self.now().busy_since;
-        since.is_some_and(|since| since.elapsed() >= WAIT)
+    fn is_hung(&self) -> bool {
+        let since = self.lock_status().busy_since;
+        since.is_some_and(|since| since.elapsed() >= WRITE_TIMEOUT)
     }
 
     /// Runs an I/O operation, recording its start time and result. Returns whether it succeeded.
-    fn during(&self, work: impl FnOnce() -> std::io::Result<()>) -> bool {
-        self.now().busy_since = Some(Instant::now());
+    fn track_io(&self, work: impl FnOnce() -> std::io::Result<()>) -> bool {
+        self.lock_status().busy_since = Some(Instant::now());
         let error = work().err().map(|error| error.to_string());
-        let mut now = self.now();
-        now.busy_since = None;
-        now.error = error;
-        now.error.is_none()
+        let mut status = self.lock_status();
+        status.busy_since = None;
+        status.error = error;
+        status.error.is_none()
     }
 }
 
-fn run(mut sink: Sink, jobs: &Receiver<Job>, condition: &Condition) {
-    let mut works = condition.during(|| sink.open());
+fn run(mut sink: Sink, jobs: &Receiver<WriteJob>, health: &DeviceHealth) {
+    let mut is_working = health.track_io(|| sink.open());
     loop {
-        let first = match works {
+        let first = match is_working {
             true => jobs.recv().map_err(RecvTimeoutError::from),
             false => jobs.recv_timeout(Duration::from_millis(AUDIT_RETRY_MS)),
         };
@@ -154,27 +154,27 @@ fn run(mut sink: Sink, jobs: &Receiver<Job>, condition: &Condition) {
             Ok(job) => Some(job),
             // An unready node receives no requests, so the device must detect its own recovery.
             Err(RecvTimeoutError::Timeout) => {
-                works = condition.during(|| sink.write(&test_line()));
+                is_working = health.track_io(|| sink.write(&test_line()));
                 continue;
             }
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        let (mut lines, mut waiting, mut taken) = (Vec::new(), Vec::new(), 0);
+        let (mut lines, mut waiting, mut batch_bytes) = (Vec::new(), Vec::new(), 0);
         while let Some(job) = next {
-            taken += job.lines.len();
-            if !job.refused.load(Ordering::Relaxed) {
+            batch_bytes += job.lines.len();
+            if !job.rejected.load(Ordering::Relaxed) {
                 lines.extend_from_slice(&job.lines);
                 waiting.push(job.written);
             }
-            let has_room = taken < AUDIT_BATCH_BYTES;
+            let has_room = batch_bytes < AUDIT_BATCH_BYTES;
             next = has_room.then(|| jobs.try_recv().ok()).flatten();
         }
         if !waiting.is_empty() {
-            works = condition.during(|| sink.write(&lines));
+            is_working = health.track_io(|| sink.write(&lines));
         }
-        condition.queued.fetch_sub(taken, Ordering::Relaxed);
+        health.queued.fetch_sub(batch_bytes, Ordering::Relaxed);
         for written in waiting {
-            let _ = written.send(works);
+            let _ = written.send(is_working);
         }
     }
 }
@@ -194,13 +194,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_record_is_there_when_its_caller_hears_so() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.log");
+    async fn acknowledged_records_are_in_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.log");
         let device = device(&path);
-        let refused = Refused::default();
+        let rejected = RejectedFlag::default();
         for count in 1..50 {
-            let writes = (0..count).map(|_| device.write(b"line\n".to_vec(), &refused));
+            let writes = (0..count).map(|_| device.write(b"line\n".to_vec(), &rejected));
             let written = futures_util::future::join_all(writes).await;
             assert!(written.into_iter().all(|written| written));
         }
@@ -210,22 +210,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_record_that_nobody_waits_for_is_written_unless_its_call_was_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.log");
+    async fn unawaited_record_is_written_unless_request_was_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.log");
         let device = device(&path);
-        drop(device.write(b"kept\n".to_vec(), &Refused::default()));
+        drop(device.write(b"kept\n".to_vec(), &RejectedFlag::default()));
         drop(device.write(b"refused\n".to_vec(), &Arc::new(AtomicBool::new(true))));
-        assert!(device.opens().await);
+        assert!(device.can_open().await);
         assert_eq!(fs::read_to_string(&path).unwrap(), "kept\n");
     }
 
     #[tokio::test]
-    async fn a_replacement_has_the_problem_until_it_opens() {
-        let folder = tempfile::tempdir().unwrap();
-        let pipe = folder.path().join("pipe");
-        let made = std::process::Command::new("mkfifo").arg(&pipe).status();
-        assert!(made.unwrap().success());
+    async fn replacement_inherits_problem_until_it_opens() {
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("pipe");
+        let mkfifo = std::process::Command::new("mkfifo").arg(&pipe).status();
+        assert!(mkfifo.unwrap().success());
         let options = BTreeMap::from([("file_path".into(), pipe.display().to_string())]);
         let config = AuditDevice::new("a", "file", "", options, false).unwrap();
         let device = Device::start(config, Some("the device is not responding".to_owned()));
@@ -234,19 +234,19 @@ mod tests {
             Some("the device is not responding")
         );
         let reader = std::thread::spawn(|| fs::File::open(pipe).unwrap());
-        assert!(device.opens().await);
+        assert!(device.can_open().await);
         assert_eq!(device.problem(), None);
         drop(reader.join().unwrap());
     }
 
     #[tokio::test]
-    async fn one_that_fails_comes_back_by_itself() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("later/a.log");
+    async fn failed_device_recovers_without_requests() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("later/a.log");
         let device = device(&path);
-        assert!(!device.opens().await);
+        assert!(!device.can_open().await);
         assert!(device.problem().is_some());
-        fs::create_dir(folder.path().join("later")).unwrap();
+        fs::create_dir(dir.path().join("later")).unwrap();
         let by = Instant::now() + Duration::from_secs(30);
         while device.problem().is_some() && Instant::now() < by {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,7 +1,7 @@
 //! Replaces the values in JSON text with HMACs. Field names and structure are preserved, so that
 //! records can be searched. It works on the text, so numbers keep every digit.
 
-use tenure_backends::Shown;
+use tenure_backends::AuditVisibility;
 use tenure_core::barrier::AuditKey;
 
 use crate::limits::{
@@ -11,42 +11,42 @@ use crate::limits::{
 /// Returns the object with each field's values hashed as `treatment` specifies, or `None` if the
 /// text is not a JSON object. Timestamps in responses are left readable, because the server wrote
 /// them. Values beyond the size limits are hashed together.
-pub(super) fn hashed(
+pub(super) fn hash_json(
     text: &str,
-    (key, is_answer): (&AuditKey, bool),
-    shown: impl Fn(&str) -> Shown,
+    (key, is_response): (&AuditKey, bool),
+    treatment: impl Fn(&str) -> AuditVisibility,
 ) -> Option<String> {
     // The scanner below assumes valid JSON.
     serde_json::from_str::<&serde_json::value::RawValue>(text).ok()?;
     let text = text.trim_start();
     text.starts_with('{').then(|| {
-        let mut pass = Pass {
+        let mut hasher = JsonHasher {
             text,
             at: 0,
             out: String::with_capacity((text.len() * 2).min(AUDIT_VALUES_BYTES_MAX)),
-            shown: 0,
+            value_count: 0,
             key,
-            is_answer,
+            is_response,
         };
-        pass.items('}', AUDIT_LEVELS_MAX, &|name| {
-            shown(name.unwrap_or_default())
+        hasher.items('}', AUDIT_LEVELS_MAX, &|name| {
+            treatment(name.unwrap_or_default())
         });
-        pass.out
+        hasher.out
     })
 }
 
 /// Hashes valid JSON in a single forward pass.
-struct Pass<'a> {
+struct JsonHasher<'a> {
     text: &'a str,
     at: usize,
     out: String,
     /// The number of values written to `out`.
-    shown: usize,
+    value_count: usize,
     key: &'a AuditKey,
-    is_answer: bool,
+    is_response: bool,
 }
 
-impl<'a> Pass<'a> {
+impl<'a> JsonHasher<'a> {
     /// Skips whitespace and returns the next character without consuming it.
     fn peek(&mut self) -> Option<char> {
         let rest = self.text.get(self.at..)?;
@@ -56,8 +56,8 @@ impl<'a> Pass<'a> {
     }
 
     /// Consumes the next character if it is `expected`.
-    fn takes(&mut self, wanted: char) -> bool {
-        let found = self.peek() == Some(wanted);
+    fn consume(&mut self, expected: char) -> bool {
+        let found = self.peek() == Some(expected);
         self.at += usize::from(found);
         found
     }
@@ -72,71 +72,84 @@ impl<'a> Pass<'a> {
     }
 
     /// Processes the items of an object or array that closes with `end`.
-    fn items(&mut self, end: char, levels: usize, shown: &dyn Fn(Option<&str>) -> Shown) {
+    fn items(
+        &mut self,
+        end: char,
+        levels: usize,
+        treatment: &dyn Fn(Option<&str>) -> AuditVisibility,
+    ) {
         let is_object = end == '}';
         self.at += 1;
         self.out.push(if is_object { '{' } else { '[' });
         let mut count = 0;
-        while !self.takes(end) && self.peek().is_some() {
+        while !self.consume(end) && self.peek().is_some() {
             if count > 0 {
                 self.out.push(',');
             }
-            if self.shown >= AUDIT_VALUES_MAX || self.out.len() >= AUDIT_VALUES_BYTES_MAX {
-                self.others(end);
+            if self.value_count >= AUDIT_VALUES_MAX || self.out.len() >= AUDIT_VALUES_BYTES_MAX {
+                self.hash_remaining(end);
                 break;
             }
             count += 1;
-            let mut of_item = shown(None);
+            let mut item_treatment = treatment(None);
             if is_object {
                 let name = self.raw();
-                of_item = shown(Some(&unescaped(name)));
+                item_treatment = treatment(Some(&unescaped(name)));
                 match name.len() > AUDIT_NAME_BYTES_MAX {
                     true => self.push_hash(name),
                     false => self.out.push_str(name),
                 }
                 self.out.push(':');
-                self.takes(':');
+                self.consume(':');
             }
-            self.value(levels, of_item);
-            self.takes(',');
+            self.value(levels, item_treatment);
+            self.consume(',');
         }
         self.out.push(end);
     }
 
     /// Consumes the remaining items and the closing character, and writes one hash for all of them.
-    fn others(&mut self, end: char) {
+    fn hash_remaining(&mut self, end: char) {
         let (start, mut count) = (self.at, 0);
-        let mut behind = start;
-        while !self.takes(end) && self.peek().is_some() {
+        let mut items_end = start;
+        while !self.consume(end) && self.peek().is_some() {
             self.raw();
-            if self.takes(':') {
+            if self.consume(':') {
                 self.raw();
             }
-            (behind, count) = (self.at, count + 1);
-            self.takes(',');
+            (items_end, count) = (self.at, count + 1);
+            self.consume(',');
         }
-        let hash = (self.key).hash(self.text.get(start..behind).unwrap_or_default());
-        let between = if end == '}' { "\":\"" } else { ": " };
+        let hash = (self.key).hash(self.text.get(start..items_end).unwrap_or_default());
+        let separator = if end == '}' { "\":\"" } else { ": " };
         self.out
-            .push_str(&format!("\"and {count} others{between}{hash}\""));
+            .push_str(&format!("\"and {count} others{separator}{hash}\""));
     }
 
-    fn value(&mut self, levels: usize, shown: Shown) {
-        self.shown += 1;
+    fn value(&mut self, levels: usize, treatment: AuditVisibility) {
+        self.value_count += 1;
         let first = self.peek();
-        match (first, shown) {
-            (Some('{' | '['), Shown::TextsHashed | Shown::AllHashed) if levels > 0 => {
+        match (first, treatment) {
+            (Some('{' | '['), AuditVisibility::StringsHashed | AuditVisibility::AllHashed)
+                if levels > 0 =>
+            {
                 let end = if first == Some('{') { '}' } else { ']' };
-                self.items(end, levels - 1, &|_| shown);
+                self.items(end, levels - 1, &|_| treatment);
             }
-            (Some('"' | '{' | '['), Shown::TextsHashed | Shown::AllHashed) => {
+            (
+                Some('"' | '{' | '['),
+                AuditVisibility::StringsHashed | AuditVisibility::AllHashed,
+            ) => {
                 let raw = self.raw();
-                match self.is_answer && shown == Shown::TextsHashed && is_time(raw) {
+                match self.is_response
+                    && treatment == AuditVisibility::StringsHashed
+                    && is_time(raw)
+                {
                     true => self.out.push_str(raw),
                     false => self.push_hash(&unescaped(raw)),
                 }
             }
-            (Some(first), Shown::AllHashed) if first != 'n' => {
+            (Some(first), AuditVisibility::AllHashed) if first != 'n' => {
                 let raw = self.raw();
                 self.push_hash(raw);
             }
@@ -207,52 +220,56 @@ mod tests {
         Barrier::new(&keyring).unwrap().audit_key("file")
     }
 
-    fn shown(name: &str) -> Shown {
+    fn treatment(name: &str) -> AuditVisibility {
         match name {
-            "clear" => Shown::InClear,
-            "secret" => Shown::AllHashed,
-            _ => Shown::TextsHashed,
+            "clear" => AuditVisibility::InClear,
+            "secret" => AuditVisibility::AllHashed,
+            _ => AuditVisibility::StringsHashed,
         }
     }
 
     #[test]
-    fn values_are_hashed_as_their_field_says() {
+    fn values_are_hashed_according_to_their_field() {
         let key = key();
         let text = r#" { "a" : "x\u0079" , "n":1.50,"l":["x",{"b":"x"},null,true], "e":{}, "f":[],
             "secret":{"pin":12345678901234567890,"no":null,"yes":true},"clear":{"a":["x", 1]}} "#;
-        let found = hashed(text, (&key, false), shown).unwrap();
+        let found = hash_json(text, (&key, false), treatment).unwrap();
         let (x, xy) = (key.hash("x"), key.hash("xy"));
-        let wanted = json!({
+        let expected = json!({
             "a": xy, "n": 1.5, "l": [x, {"b": x}, null, true], "e": {}, "f": [],
             "secret": {"pin": key.hash("12345678901234567890"), "no": null, "yes": key.hash("true")},
             "clear": {"a": ["x", 1]},
         });
-        assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), wanted);
-        for wrong in ["", "[]", "1", "{", r#"{"a":}"#, "{} {}"] {
-            assert_eq!(hashed(wrong, (&key, false), shown), None, "{wrong}");
+        assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), expected);
+        for invalid in ["", "[]", "1", "{", r#"{"a":}"#, "{} {}"] {
+            assert_eq!(
+                hash_json(invalid, (&key, false), treatment),
+                None,
+                "{invalid}"
+            );
         }
     }
 
     #[test]
-    fn times_of_answers_are_shown() {
+    fn response_timestamps_are_not_hashed() {
         let key = key();
         let text = r#"{"at":"2026-12-23T12:00:00.5Z","secret":"2026-12-23T12:00:00Z","no":"Z"}"#;
-        let found = |is_answer| -> Value {
-            let found = hashed(text, (&key, is_answer), shown).unwrap();
+        let found = |is_response| -> Value {
+            let found = hash_json(text, (&key, is_response), treatment).unwrap();
             serde_json::from_str(&found).unwrap()
         };
         assert_eq!(found(true)["at"], "2026-12-23T12:00:00.5Z");
-        for (is_answer, name) in [(true, "secret"), (true, "no"), (false, "at")] {
-            let value = found(is_answer)[name].clone();
+        for (is_response, name) in [(true, "secret"), (true, "no"), (false, "at")] {
+            let value = found(is_response)[name].clone();
             assert!(value.as_str().unwrap().starts_with("hmac-"), "{name}");
         }
     }
 
     #[test]
-    fn what_is_long_or_deep_is_cut() {
+    fn long_and_deep_values_are_hashed_together() {
         let key = key();
         let list = json!({ "keys": vec!["x"; AUDIT_VALUES_MAX + 1], "more": [[1], 2], "one": "y" });
-        let found = hashed(&list.to_string(), (&key, false), shown).unwrap();
+        let found = hash_json(&list.to_string(), (&key, false), treatment).unwrap();
         let found: Value = serde_json::from_str(&found).unwrap();
         let keys = found["keys"].as_array().unwrap();
         assert_eq!(keys.len(), AUDIT_VALUES_MAX);
@@ -262,7 +279,7 @@ mod tests {
         assert_eq!(found["and 2 others"], others);
         // Many nested lists, and a long field name.
         let lists = json!({ "a": vec![vec![""; 1000]; 1000], "x".repeat(100_000): 1 });
-        let found = hashed(&lists.to_string(), (&key, false), shown).unwrap();
+        let found = hash_json(&lists.to_string(), (&key, false), treatment).unwrap();
         assert!(
             found.len() < AUDIT_VALUES_BYTES_MAX + 1_000,
             "{}",
@@ -270,7 +287,7 @@ mod tests {
         );
         assert!(serde_json::from_str::<Value>(&found).is_ok());
         let deep = format!(r#"{{"a":{}"x"{}}}"#, "[".repeat(5_000), "]".repeat(5_000));
-        let found = hashed(&deep, (&key, false), shown).unwrap();
+        let found = hash_json(&deep, (&key, false), treatment).unwrap();
         assert!(
             found.contains("hmac-sha256:") && found.len() < 300,
             "{found}"
@@ -308,14 +325,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_the_same_object_with_hashes_for_its_texts(value in any_json(), pretty: bool) {
+        fn structure_is_preserved_and_strings_are_hashed(value in any_json(), pretty: bool) {
             let key = key();
             let value = json!({ "a": value });
             let text = match pretty {
                 true => serde_json::to_string_pretty(&value).unwrap(),
                 false => value.to_string(),
             };
-            let found = hashed(&text, (&key, false), |_| Shown::TextsHashed).unwrap();
+            let found = hash_json(&text, (&key, false), |_| AuditVisibility::StringsHashed).unwrap();
             let found: Value = serde_json::from_str(&found).unwrap();
             prop_assert_eq!(found, expected(&value, &key));
         }

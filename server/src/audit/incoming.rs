@@ -17,12 +17,12 @@ use tonic::{Code, Extensions, body::Body, metadata::MetadataMap};
 
 use super::{
     Audit,
-    record::{Outcome, Record, Request, lines},
+    record::{AuditedOutcome, AuditedRequest, RecordKind, format_records},
 };
 
 /// The audit details of a request that arrived on a listener. It travels in the request's
 /// extensions.
-pub struct Incoming {
+pub struct IncomingRequest {
     id: String,
     remote: String,
     path: String,
@@ -32,16 +32,16 @@ pub struct Incoming {
     pub(super) operation: Operation,
     /// The logical path of an init, unseal or join request. Such requests are recorded here,
     /// because the node may have no keys.
-    changes_node: OnceLock<&'static str>,
+    node_operation: OnceLock<&'static str>,
     /// Whether the pipeline records the request.
     recorded: AtomicBool,
 }
 
-impl Incoming {
+impl IncomingRequest {
     /// Captures a request's audit details and stores them in its extensions. `path` is the logical
     /// path.
-    pub fn of(request: &mut http::Request<Body>, path: String) -> Arc<Self> {
-        let is_http = matches!(Protocol::of(request), Protocol::Http);
+    pub fn capture(request: &mut http::Request<Body>, path: String) -> Arc<Self> {
+        let is_http = matches!(Protocol::from_request(request), Protocol::Http);
         let operation = match *request.method() {
             Method::GET | Method::HEAD if is_http => Operation::Read,
             Method::DELETE => Operation::Delete,
@@ -56,7 +56,7 @@ impl Incoming {
             path,
             headers: request.headers().clone(),
             operation,
-            changes_node: OnceLock::new(),
+            node_operation: OnceLock::new(),
             recorded: AtomicBool::new(false),
         });
         request.extensions_mut().insert(Arc::clone(&incoming));
@@ -72,40 +72,41 @@ impl Incoming {
     /// logical path in the HTTP API.
     pub async fn begin(extensions: &Extensions, audit: &Audit, path: &'static str) {
         if let Some(incoming) = extensions.get::<Arc<Self>>() {
-            let _ = incoming.changes_node.set(path);
-            incoming.write(audit, Record::Request, None).await;
+            let _ = incoming.node_operation.set(path);
+            incoming.write(audit, RecordKind::Request, None).await;
         }
     }
 
     /// Records the result of a rejected request or a node operation, unless the pipeline has
     /// recorded it.
     pub async fn end(&self, audit: &Audit, code: Code) {
-        let is_refused = code != Code::Ok;
-        let changes_node = self.changes_node.get().is_some();
-        if self.recorded.load(Ordering::Relaxed) || !(is_refused || changes_node) {
+        let is_rejected = code != Code::Ok;
+        let is_node_operation = self.node_operation.get().is_some();
+        if self.recorded.load(Ordering::Relaxed) || !(is_rejected || is_node_operation) {
             return;
         }
-        let record = match changes_node {
-            true => Record::Response,
-            false => Record::Both,
+        let record = match is_node_operation {
+            true => RecordKind::Response,
+            false => RecordKind::Both,
         };
-        let error = is_refused.then(|| code.description());
+        let error = is_rejected.then(|| code.description());
         self.write(audit, record, error).await;
     }
 
-    async fn write(&self, audit: &Audit, record: Record, error: Option<&str>) {
-        let request = Request {
+    async fn write(&self, audit: &Audit, record: RecordKind, error: Option<&str>) {
+        let request = AuditedRequest {
             id: &self.id,
             remote: &self.remote,
             operation: Some(self.operation),
-            path: self.changes_node.get().copied().unwrap_or(&self.path),
-            ..Request::default()
+            path: self.node_operation.get().copied().unwrap_or(&self.path),
+            ..AuditedRequest::default()
         };
-        let outcome = Outcome {
+        let outcome = AuditedOutcome {
             error,
-            ..Outcome::default()
+            ..AuditedOutcome::default()
         };
-        let written = audit.write(&|device| lines(record, device, None, &request, &outcome));
+        let written =
+            audit.write(&|device| format_records(record, device, None, &request, &outcome));
         // Device failures are reported as health problems.
         let _ = written.await;
     }
@@ -121,12 +122,12 @@ fn remote(extensions: &mut Extensions) -> String {
 
 /// Returns a response's gRPC code, from its extensions (HTTP) or its `grpc-status` header (gRPC
 /// errors).
-pub fn code_of(response: &Response<Body>) -> Code {
-    let known = response.extensions().get::<Code>().copied();
-    let of_grpc = || {
+pub fn response_code(response: &Response<Body>) -> Code {
+    let from_extension = response.extensions().get::<Code>().copied();
+    let from_header = || {
         Some(Code::from_bytes(
             response.headers().get("grpc-status")?.as_bytes(),
         ))
     };
-    known.or_else(of_grpc).unwrap_or(Code::Ok)
+    from_extension.or_else(from_header).unwrap_or(Code::Ok)
 }

@@ -11,18 +11,18 @@ use crate::pipeline::AnyCall;
 
 /// Fields that are omitted, because they are part of the request's path or only control the
 /// response.
-const ELSEWHERE: [&str; 4] = ["path", "page_size", "page_token", "request_id"];
+const OMITTED_FIELDS: [&str; 4] = ["path", "page_size", "page_token", "request_id"];
 
 /// Returns the fields that are set, or `None` if there are none or the request is not a public API
 /// message.
-pub fn fields_of(call: &dyn AnyCall) -> Option<String> {
+pub fn request_fields_json(call: &dyn AnyCall) -> Option<String> {
     static POOL: LazyLock<Option<DescriptorPool>> =
         LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
     let name = call.kind().message;
     let kind = POOL.as_ref()?.get_message_by_name(name)?;
     let message = DynamicMessage::decode(kind, call.encode().as_slice()).ok()?;
     let mut fields = fields(&message);
-    fields.retain(|name, _| !ELSEWHERE.contains(&name.as_str()));
+    fields.retain(|name, _| !OMITTED_FIELDS.contains(&name.as_str()));
     (!fields.is_empty()).then(|| Value::from(fields).to_string())
 }
 
@@ -34,7 +34,7 @@ fn fields(message: &DynamicMessage) -> Map<String, Value> {
 
 fn json(kind: &Kind, value: &Wire) -> Value {
     match value {
-        Wire::Bool(truth) => (*truth).into(),
+        Wire::Bool(flag) => (*flag).into(),
         Wire::I32(number) => (*number).into(),
         Wire::I64(number) => (*number).into(),
         Wire::U32(number) => (*number).into(),
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_shows_its_fields() {
+    fn set_fields_are_converted_to_json() {
         let call = v1::CreateTokenRequest {
             policies: vec!["a".into()],
             meta: [("k".to_owned(), "v".to_owned())].into(),
@@ -93,9 +93,9 @@ mod tests {
             request_id: "id".into(),
             ..v1::CreateTokenRequest::default()
         };
-        let shown: Value = serde_json::from_str(&fields_of(&call).unwrap()).unwrap();
-        let wanted = json!({ "policies": ["a"], "meta": { "k": "v" }, "ttl": 60 });
-        assert_eq!(shown, wanted);
-        assert_eq!(fields_of(&v1::LookupSelfRequest {}), None);
+        let actual: Value = serde_json::from_str(&request_fields_json(&call).unwrap()).unwrap();
+        let expected = json!({ "policies": ["a"], "meta": { "k": "v" }, "ttl": 60 });
+        assert_eq!(actual, expected);
+        assert_eq!(request_fields_json(&v1::LookupSelfRequest {}), None);
     }
 }

@@ -20,12 +20,12 @@ use tenure_core::barrier::Barrier;
 use tokio::sync::Mutex;
 use tonic::Code;
 
-use self::device::{Device, Refused};
+use self::device::{Device, RejectedFlag};
 pub use self::{
-    call::{AuditedHeader, CallRecord, Noted},
-    incoming::{Incoming, code_of},
-    message::fields_of,
-    record::{Outcome, Record, Request, lines},
+    call::{AuditCollector, AuditDetails, AuditedHeader},
+    incoming::{IncomingRequest, response_code},
+    message::request_fields_json,
+    record::{AuditedOutcome, AuditedRequest, RecordKind, format_records},
 };
 use crate::{
     config::{AuditConfig, AuditDevice},
@@ -34,55 +34,57 @@ use crate::{
 };
 
 /// Health problem: an audit device is failing, but another one works.
-const DEVICE_FAILS: &str = "audit_device";
+const DEVICE_FAILING: &str = "audit_device";
 /// Health problem: no audit device works, so requests are rejected.
 pub const BLOCKED: &str = "audit_blocked";
 
 /// A node's set of audit devices. With no devices, auditing does no work.
 #[derive(Default)]
 pub struct Audit {
-    in_force: ArcSwap<InForce>,
+    active: ArcSwap<ActiveDevices>,
     /// Serializes changes to the set of devices.
     changes: Mutex<()>,
 }
 
 #[derive(Default)]
-struct InForce {
+struct ActiveDevices {
     /// The audit configuration.
     config: AuditConfig,
     /// The configured devices, followed by those created through the API.
     devices: Vec<Arc<Device>>,
     /// Errors from new targets that failed to open. Their old targets are still in use.
-    not_replaced: Vec<String>,
+    reopen_errors: Vec<String>,
 }
 
 impl Audit {
     /// Applies the configuration and reopens every device, including those created through the API.
     /// A working device is kept if its replacement cannot be opened.
     pub async fn configure(&self, config: AuditConfig) {
-        let _one = self.changes.lock().await;
-        let old = self.in_force.load_full();
-        let is_free = |made: &&AuditDevice| config.devices.iter().all(|new| new.path != made.path);
-        let made = old.made().filter(is_free);
-        let all = config.devices.iter().chain(made).cloned();
-        let opened = all.map(|new| old.replaced_by(new));
+        let _guard = self.changes.lock().await;
+        let old = self.active.load_full();
+        let is_not_configured = |api_device: &&AuditDevice| {
+            config.devices.iter().all(|new| new.path != api_device.path)
+        };
+        let api_device = old.api_devices().filter(is_not_configured);
+        let all = config.devices.iter().chain(api_device).cloned();
+        let opened = all.map(|new| old.open_replacement(new));
         let (devices, problems): (Vec<_>, Vec<_>) = join_all(opened).await.into_iter().unzip();
-        self.in_force.store(Arc::new(InForce {
+        self.active.store(Arc::new(ActiveDevices {
             config,
             devices,
-            not_replaced: problems.into_iter().flatten().collect(),
+            reopen_errors: problems.into_iter().flatten().collect(),
         }));
     }
 
     /// Reopens all targets, so that new records go to whichever file now has the configured name.
     pub async fn reopen(&self) {
-        let config = self.in_force.load().config.clone();
+        let config = self.active.load().config.clone();
         self.configure(config).await;
     }
 
     /// Returns whether any device is enabled.
-    pub fn is_on(&self) -> bool {
-        !self.in_force.load().devices.is_empty()
+    pub fn is_enabled(&self) -> bool {
+        !self.active.load().devices.is_empty()
     }
 
     /// Queues the records that `encode` produces for each device, and returns a future that waits
@@ -93,24 +95,24 @@ impl Audit {
     /// No device wrote the records.
     pub fn write(
         &self,
-        make: &dyn Fn(&AuditDevice) -> Vec<u8>,
+        encode: &dyn Fn(&AuditDevice) -> Vec<u8>,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let now = self.in_force.load();
-        let refused = Refused::default();
-        let writes = now
+        let active = self.active.load();
+        let rejected = RejectedFlag::default();
+        let writes = active
             .devices
             .iter()
-            .map(|device| device.write(make(&device.config), &refused));
+            .map(|device| device.write(encode(&device.config), &rejected));
         let mut writes: FuturesUnordered<_> = writes.collect();
         async move {
-            let is_on = !writes.is_empty();
+            let has_devices = !writes.is_empty();
             while let Some(written) = writes.next().await {
                 if written {
                     return Ok(());
                 }
             }
-            refused.store(is_on, Ordering::Relaxed);
-            match is_on {
+            rejected.store(has_devices, Ordering::Relaxed);
+            match has_devices {
                 true => Err(Error::not_audited()),
                 false => Ok(()),
             }
@@ -119,8 +121,8 @@ impl Audit {
 
     /// Returns the devices, sorted by path.
     pub fn list(&self) -> Vec<AuditDevice> {
-        let now = self.in_force.load();
-        let mut all: Vec<_> = now
+        let active = self.active.load();
+        let mut all: Vec<_> = active
             .devices
             .iter()
             .map(|found| found.config.clone())
@@ -134,8 +136,8 @@ impl Audit {
     ///
     /// # Errors
     /// The configuration does not allow creating devices through the API.
-    pub fn may_be_made(&self) -> Result<bool, Error> {
-        let config = &self.in_force.load().config;
+    pub fn check_api_creation(&self) -> Result<bool, Error> {
+        let config = &self.active.load().config;
         match config.api_creation {
             true => Ok(config.prefixing),
             false => Err(Error::invalid_argument(
@@ -151,25 +153,28 @@ impl Audit {
     /// The path is in use, or the test record cannot be written.
     pub async fn enable(&self, config: AuditDevice) -> Result<(), Error> {
         let taken = || Error::invalid_argument("path already in use");
-        let is_taken = |now: &InForce| now.find(&config.path).is_some();
-        if is_taken(&self.in_force.load()) {
+        let is_taken = |active: &ActiveDevices| active.find(&config.path).is_some();
+        if is_taken(&self.active.load()) {
             return Err(taken());
         }
         let device = Device::start(config.clone(), None);
-        if !device.write(record::test_line(), &Refused::default()).await {
-            let why = device.problem().unwrap_or_default();
-            let message = format!("audit backend failed test message: {why}");
+        if !device
+            .write(record::test_line(), &RejectedFlag::default())
+            .await
+        {
+            let reason = device.problem().unwrap_or_default();
+            let message = format!("audit backend failed test message: {reason}");
             return Err(Error::invalid_argument(message));
         }
-        let _one = self.changes.lock().await;
-        let now = self.in_force.load_full();
-        if is_taken(&now) {
+        let _guard = self.changes.lock().await;
+        let active = self.active.load_full();
+        if is_taken(&active) {
             return Err(taken());
         }
-        self.in_force.store(Arc::new(InForce {
-            config: now.config.clone(),
-            devices: [&now.devices[..], &[Arc::new(device)]].concat(),
-            not_replaced: now.not_replaced.clone(),
+        self.active.store(Arc::new(ActiveDevices {
+            config: active.config.clone(),
+            devices: [&active.devices[..], &[Arc::new(device)]].concat(),
+            reopen_errors: active.reopen_errors.clone(),
         }));
         tracing::warn!(device = config.path, "audit device enabled through the API");
         Ok(())
@@ -180,20 +185,25 @@ impl Audit {
     /// # Errors
     /// The device is defined in the configuration.
     pub async fn disable(&self, path: &str) -> Result<(), Error> {
-        let _one = self.changes.lock().await;
-        let now = self.in_force.load_full();
-        if now.config.devices.iter().any(|device| device.path == path) {
+        let _guard = self.changes.lock().await;
+        let active = self.active.load_full();
+        if active
+            .config
+            .devices
+            .iter()
+            .any(|device| device.path == path)
+        {
             let message = "cannot disable configuration-managed audit device";
             return Err(Error::invalid_argument(message));
         }
-        let mut devices = now.devices.clone();
+        let mut devices = active.devices.clone();
         devices.retain(|device| device.config.path != path);
-        if devices.len() < now.devices.len() {
+        if devices.len() < active.devices.len() {
             tracing::warn!(device = path, "audit device disabled through the API");
-            self.in_force.store(Arc::new(InForce {
-                config: now.config.clone(),
+            self.active.store(Arc::new(ActiveDevices {
+                config: active.config.clone(),
                 devices,
-                not_replaced: now.not_replaced.clone(),
+                reopen_errors: active.reopen_errors.clone(),
             }));
         }
         Ok(())
@@ -204,42 +214,44 @@ impl Audit {
     /// # Errors
     /// This node has no such device.
     pub fn hash(&self, barrier: &Barrier, path: &str, value: &str) -> Result<String, Error> {
-        match self.in_force.load().find(path) {
+        match self.active.load().find(path) {
             Some(_) => Ok(barrier.audit_key(path).hash(value)),
             None => Err(Error::invalid_argument("unknown audit backend")),
         }
     }
 
     /// Updates the audit health problems. Returns false if every device is failing.
-    pub fn look(&self, problems: &Problems) -> bool {
-        let now = self.in_force.load();
-        let failing = now.devices.iter().filter_map(|device| {
+    pub fn report_problems(&self, problems: &Problems) -> bool {
+        let active = self.active.load();
+        let failing = active.devices.iter().filter_map(|device| {
             let problem = device.problem()?;
             Some(format!("{}/: {problem}", device.config.path))
         });
         let mut failing: Vec<_> = failing.collect();
-        let is_blocked = !failing.is_empty() && failing.len() == now.devices.len();
-        failing.extend_from_slice(&now.not_replaced);
-        let told = failing.join("; ");
+        let is_blocked = !failing.is_empty() && failing.len() == active.devices.len();
+        failing.extend_from_slice(&active.reopen_errors);
+        let details = failing.join("; ");
         match (failing.is_empty(), is_blocked) {
             (true, _) => {
-                problems.clear(DEVICE_FAILS);
+                problems.clear(DEVICE_FAILING);
                 problems.clear(BLOCKED);
             }
             (false, false) => {
                 problems.clear(BLOCKED);
                 problems.set(
-                    DEVICE_FAILS,
+                    DEVICE_FAILING,
                     format!(
-                        "requests are being audited, but not on all configured devices: {told}"
+                        "requests are being audited, but not on all configured devices: {details}"
                     ),
                 );
             }
             (false, true) => {
-                problems.clear(DEVICE_FAILS);
+                problems.clear(DEVICE_FAILING);
                 problems.set(
                     BLOCKED,
-                    format!("all audit devices are failing, so this node rejects requests: {told}"),
+                    format!(
+                        "all audit devices are failing, so this node rejects requests: {details}"
+                    ),
                 );
             }
         }
@@ -247,7 +259,7 @@ impl Audit {
     }
 }
 
-impl InForce {
+impl ActiveDevices {
     fn find(&self, path: &str) -> Option<&Arc<Device>> {
         self.devices
             .iter()
@@ -255,7 +267,7 @@ impl InForce {
     }
 
     /// Returns the devices that were created through the API.
-    fn made(&self) -> impl Iterator<Item = &AuditDevice> {
+    fn api_devices(&self) -> impl Iterator<Item = &AuditDevice> {
         let all = self.devices.iter().map(|device| &device.config);
         all.filter(|device| {
             self.config
@@ -267,21 +279,21 @@ impl InForce {
 
     /// Opens a replacement for the device with the same path. If that fails and the old device
     /// works, returns the old device and the error.
-    async fn replaced_by(&self, new: AuditDevice) -> (Arc<Device>, Option<String>) {
+    async fn open_replacement(&self, new: AuditDevice) -> (Arc<Device>, Option<String>) {
         let old = self.find(&new.path);
         let problem = old.and_then(|old| old.problem());
         let works = problem.is_none();
         let device = Arc::new(Device::start(new, problem));
         match old.filter(|_| works) {
-            Some(old) if !device.opens().await => {
+            Some(old) if !device.can_open().await => {
                 let (path, problem) = (&device.config.path, device.problem().unwrap_or_default());
                 tracing::error!(
                     device = path,
                     problem,
                     "failed to open the new audit target; keeping the old one"
                 );
-                let told = format!("{path}/: failed to open the new target: {problem}");
-                (Arc::clone(old), Some(told))
+                let details = format!("{path}/: failed to open the new target: {problem}");
+                (Arc::clone(old), Some(details))
             }
             _ => (device, None),
         }
@@ -314,31 +326,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_works_is_not_replaced_by_what_does_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let (good, bad) = (
-            folder.path().join("a.log"),
-            folder.path().join("none/a.log"),
-        );
+    async fn working_device_is_kept_if_replacement_fails_to_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let (good, bad) = (dir.path().join("a.log"), dir.path().join("none/a.log"));
         let audit = Audit::default();
         audit.configure(config(&[("a", good.clone())])).await;
         audit.write(&|_| b"1\n".to_vec()).await.unwrap();
         audit.configure(config(&[("a", bad)])).await;
-        assert_eq!(audit.in_force.load().not_replaced.len(), 1);
+        assert_eq!(audit.active.load().reopen_errors.len(), 1);
         audit.write(&|_| b"2\n".to_vec()).await.unwrap();
         assert_eq!(fs::read_to_string(&good).unwrap(), "1\n2\n");
-        assert_eq!(audit.in_force.load().made().count(), 0);
-        let other = folder.path().join("b.log");
+        assert_eq!(audit.active.load().api_devices().count(), 0);
+        let other = dir.path().join("b.log");
         audit.configure(config(&[("a", other.clone())])).await;
         audit.write(&|_| b"3\n".to_vec()).await.unwrap();
         assert_eq!(fs::read_to_string(&other).unwrap(), "3\n");
-        assert!(audit.in_force.load().not_replaced.is_empty());
+        assert!(audit.active.load().reopen_errors.is_empty());
     }
 
     #[tokio::test]
-    async fn one_device_is_enough_and_a_slow_one_not_waited_for() {
-        let folder = tempfile::tempdir().unwrap();
-        let (pipe, file) = (folder.path().join("pipe"), folder.path().join("a.log"));
+    async fn write_does_not_wait_for_slow_device() {
+        let dir = tempfile::tempdir().unwrap();
+        let (pipe, file) = (dir.path().join("pipe"), dir.path().join("a.log"));
         assert!(
             Command::new("mkfifo")
                 .arg(&pipe)
@@ -350,8 +359,12 @@ mod tests {
         audit
             .configure(config(&[("pipe", pipe), ("file", file)]))
             .await;
-        let asked = Instant::now();
+        let started = Instant::now();
         audit.write(&|_| b"1\n".to_vec()).await.unwrap();
-        assert!(asked.elapsed().as_millis() < 2_000, "{:?}", asked.elapsed());
+        assert!(
+            started.elapsed().as_millis() < 2_000,
+            "{:?}",
+            started.elapsed()
+        );
     }
 }

@@ -19,10 +19,10 @@ const MODE: u32 = 0o600;
 pub(super) struct Sink {
     /// The file's path, or `None` for standard output.
     path: Option<PathBuf>,
-    open: Option<Open>,
+    open: Option<OpenTarget>,
 }
 
-struct Open {
+struct OpenTarget {
     file: File,
     /// Whether the target is a configured regular file, rather than a pipe, a terminal or standard
     /// output.
@@ -41,12 +41,12 @@ impl Sink {
     /// # Errors
     /// The target cannot be opened.
     pub(super) fn open(&mut self) -> io::Result<()> {
-        self.opened().map(drop)
+        self.ensure_open().map(drop)
     }
 
-    fn opened(&mut self) -> io::Result<&mut Open> {
+    fn ensure_open(&mut self) -> io::Result<&mut OpenTarget> {
         if self.open.is_none() {
-            self.open = Some(Open::new(self.path.as_ref())?);
+            self.open = Some(OpenTarget::new(self.path.as_ref())?);
         }
         let open = self.open.as_mut();
         open.ok_or_else(|| ErrorKind::NotFound.into())
@@ -57,7 +57,7 @@ impl Sink {
     /// # Errors
     /// Some or all of the lines were not written. The next call reopens the target.
     pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        let open = self.opened()?;
+        let open = self.ensure_open()?;
         let written = open.write(lines);
         // Keep a torn target open, so that the next write knows to end the partial line.
         if written.is_err() && !open.is_torn {
@@ -67,7 +67,7 @@ impl Sink {
     }
 }
 
-impl Open {
+impl OpenTarget {
     fn new(path: Option<&PathBuf>) -> io::Result<Self> {
         let file = match path {
             None => File::from(io::stdout().as_fd().try_clone_to_owned()?),
@@ -76,9 +76,9 @@ impl Open {
                 options.append(true).create(true).mode(MODE).open(path)?
             }
         };
-        let found = file.metadata()?;
-        let is_file = path.is_some() && found.is_file();
-        if is_file && found.permissions().mode() & 0o7777 != MODE {
+        let metadata = file.metadata()?;
+        let is_file = path.is_some() && metadata.is_file();
+        if is_file && metadata.permissions().mode() & 0o7777 != MODE {
             file.set_permissions(Permissions::from_mode(MODE))?;
         }
         Ok(Self {
@@ -97,20 +97,21 @@ impl Open {
             true => Some(self.file.metadata()?.len()),
             false => None,
         };
-        let mut left = lines;
-        while !left.is_empty() {
-            let error = match self.file.write(left) {
+        let mut remaining = lines;
+        while !remaining.is_empty() {
+            let error = match self.file.write(remaining) {
                 Ok(0) => ErrorKind::WriteZero.into(),
                 Ok(count) => {
-                    left = left.get(count..).unwrap_or_default();
+                    remaining = remaining.get(count..).unwrap_or_default();
                     continue;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => error,
             };
             // A full disk can leave a partial record. Try to remove it.
-            let part = lines.len() - left.len();
-            self.is_torn = part > 0 && !before.is_some_and(|length| self.cut(length, part));
+            let part = lines.len() - remaining.len();
+            self.is_torn =
+                part > 0 && !before.is_some_and(|length| self.truncate_partial(length, part));
             return Err(error);
         }
         Ok(())
@@ -118,8 +119,8 @@ impl Open {
 
     /// Truncates a partial record by restoring the previous length, unless another process has
     /// written since.
-    fn cut(&self, length: u64, part: usize) -> bool {
-        let is_last = |found: std::fs::Metadata| found.len() == length + part as u64;
+    fn truncate_partial(&self, length: u64, part: usize) -> bool {
+        let is_last = |metadata: std::fs::Metadata| metadata.len() == length + part as u64;
         self.file.metadata().is_ok_and(is_last) && self.file.set_len(length).is_ok()
     }
 }
@@ -131,9 +132,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_for_its_owner_alone_and_appended_to() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("audit.log");
+    fn file_is_owner_only_and_appended_to() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("audit.log");
         fs::write(&path, "before\n").unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
         let mut sink = Sink::new(Some(path.clone()));
@@ -143,12 +144,12 @@ mod tests {
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o7777, MODE);
         // Missing directories are not created.
-        let nowhere = folder.path().join("none/audit.log");
-        assert!(Sink::new(Some(nowhere)).open().is_err());
+        let in_missing_dir = dir.path().join("none/audit.log");
+        assert!(Sink::new(Some(in_missing_dir)).open().is_err());
     }
 
     #[test]
-    fn a_full_disk_is_an_error() {
+    fn full_disk_is_an_error() {
         let mut sink = Sink::new(Some("/dev/full".into()));
         sink.open().unwrap();
         assert!(sink.write(b"a\n").is_err());

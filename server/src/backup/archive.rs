@@ -18,9 +18,9 @@ use crate::{error::Error, limits::SNAPSHOT_UNPACKED_BYTES};
 
 /// The name of the last member. Clients consider a snapshot complete if it exists and is not empty.
 /// It holds the final frame, which contains the SHA-256 of everything before it.
-const LAST: &str = "SHA256SUMS.sealed";
+const LAST_MEMBER: &str = "SHA256SUMS.sealed";
 /// The directory of all other members.
-const FOLDER: &str = "state/";
+const MEMBER_DIR: &str = "state/";
 /// The tar block size.
 const BLOCK: usize = 512;
 /// The largest gzip window size, in bits.
@@ -50,19 +50,19 @@ pub fn pack(frames: Frames) -> Frames {
                     let Some(before) = held.replace(frame) else {
                         continue;
                     };
-                    let packed = packer.frame(&before).map_err(failed);
-                    let go_on = packed.is_ok().then_some((frames, held, packer));
-                    return Some((packed, go_on));
+                    let packed = packer.frame(&before).map_err(pack_error);
+                    let next_state = packed.is_ok().then_some((frames, held, packer));
+                    return Some((packed, next_state));
                 }
                 Some(Err(status)) => return Some((Err(status), None)),
-                None => return Some((packer.end(held.as_deref()).map_err(failed), None)),
+                None => return Some((packer.end(held.as_deref()).map_err(pack_error), None)),
             }
         }
     });
     Box::pin(packed)
 }
 
-fn failed(_: io::Error) -> Status {
+fn pack_error(_: io::Error) -> Status {
     Error::internal("failed to write the snapshot archive").into()
 }
 
@@ -87,7 +87,7 @@ impl Default for Packer {
 impl Packer {
     fn frame(&mut self, frame: &[u8]) -> io::Result<Bytes> {
         self.members += 1;
-        let name = format!("{FOLDER}{:06}", self.members);
+        let name = format!("{MEMBER_DIR}{:06}", self.members);
         self.member(&name, frame)?;
         Ok(std::mem::take(self.gzip.get_mut()).into())
     }
@@ -95,7 +95,7 @@ impl Packer {
     /// Writes the last frame and the tar trailer.
     fn end(mut self, last: Option<&[u8]>) -> io::Result<Bytes> {
         let last = last.ok_or(io::ErrorKind::UnexpectedEof)?;
-        self.member(LAST, last)?;
+        self.member(LAST_MEMBER, last)?;
         self.gzip.write_all(&[0; 2 * BLOCK])?;
         self.gzip.finish().map(Bytes::from)
     }
@@ -131,9 +131,9 @@ fn header(name: &str, size: usize, seconds: u64) -> [u8; BLOCK] {
 /// Returns the sum of a header's bytes, counting the checksum field as spaces.
 fn checksum(header: &[u8; BLOCK]) -> u64 {
     let (at, length) = CHECKSUM;
-    let own = at..at + length;
+    let checksum_field = at..at + length;
     let bytes = header.iter().enumerate();
-    let counted = bytes.map(|(at, byte)| match own.contains(&at) {
+    let counted = bytes.map(|(at, byte)| match checksum_field.contains(&at) {
         true => u64::from(b' '),
         false => u64::from(*byte),
     });
@@ -145,22 +145,22 @@ fn checksum(header: &[u8; BLOCK]) -> u64 {
 #[derive(Default)]
 pub struct Unpacker {
     input: BytesMut,
-    form: Form,
+    format: InputFormat,
 }
 
 #[derive(Default)]
-enum Form {
+enum InputFormat {
     /// Too few bytes have arrived to detect the format.
     #[default]
     Unknown,
     /// A snapshot file that is not in an archive.
-    Bare,
+    Raw,
     Packed(Box<Packed>),
 }
 
 struct Packed {
     gzip: Decompress,
-    tar: Tar,
+    tar: TarReader,
     ended: bool,
 }
 
@@ -174,30 +174,32 @@ impl Unpacker {
     ///
     /// # Errors
     /// The input is not a snapshot archive. The unpacker cannot be used after an error.
-    pub fn piece(&mut self) -> Result<Option<Bytes>, FormatError> {
+    pub fn next_chunk(&mut self) -> Result<Option<Bytes>, FormatError> {
         loop {
-            match &mut self.form {
-                Form::Unknown => match self.input[..] {
+            match &mut self.format {
+                InputFormat::Unknown => match self.input[..] {
                     [] | [0x1f] => return Ok(None),
                     // The gzip magic number.
                     [0x1f, 0x8b, ..] => {
-                        self.form = Form::Packed(Box::new(Packed {
+                        self.format = InputFormat::Packed(Box::new(Packed {
                             gzip: Decompress::new_gzip(WINDOW_BITS),
-                            tar: Tar::default(),
+                            tar: TarReader::default(),
                             ended: false,
                         }));
                     }
-                    _ => self.form = Form::Bare,
+                    _ => self.format = InputFormat::Raw,
                 },
-                Form::Bare if self.input.is_empty() => return Ok(None),
-                Form::Bare => return Ok(Some(self.input.split().freeze())),
-                Form::Packed(packed) if packed.ended && self.input.is_empty() => return Ok(None),
-                Form::Packed(packed) if packed.ended => {
+                InputFormat::Raw if self.input.is_empty() => return Ok(None),
+                InputFormat::Raw => return Ok(Some(self.input.split().freeze())),
+                InputFormat::Packed(packed) if packed.ended && self.input.is_empty() => {
+                    return Ok(None);
+                }
+                InputFormat::Packed(packed) if packed.ended => {
                     return Err(FormatError::Malformed(
                         "trailing data after the end of the archive",
                     ));
                 }
-                Form::Packed(packed) => match packed.step(&mut self.input)? {
+                InputFormat::Packed(packed) => match packed.step(&mut self.input)? {
                     None => return Ok(None),
                     Some(data) if !data.is_empty() => return Ok(Some(data.into())),
                     Some(_) => {}
@@ -211,10 +213,10 @@ impl Unpacker {
     /// # Errors
     /// The archive is truncated.
     pub fn finish(self) -> Result<(), FormatError> {
-        match self.form {
-            Form::Bare => Ok(()),
-            Form::Packed(packed) if packed.ended && packed.tar.ended => Ok(()),
-            Form::Unknown | Form::Packed(_) => Err(FormatError::CutOff),
+        match self.format {
+            InputFormat::Raw => Ok(()),
+            InputFormat::Packed(packed) if packed.ended && packed.tar.ended => Ok(()),
+            InputFormat::Unknown | InputFormat::Packed(_) => Err(FormatError::Truncated),
         }
     }
 }
@@ -233,36 +235,36 @@ impl Packed {
         if plain.is_empty() && read == 0 && !self.ended {
             return Ok(None);
         }
-        self.tar.take(&plain).map(Some)
+        self.tar.consume(&plain).map(Some)
     }
 }
 
 /// An incremental tar reader that accepts chunks of any size.
 #[derive(Default)]
-struct Tar {
+struct TarReader {
     /// The part of the next header received so far.
     header: Vec<u8>,
     /// The bytes remaining in the current member. `padding` more bytes follow them.
-    left: u64,
+    remaining: u64,
     padding: usize,
     /// Whether the current member is part of the snapshot file.
-    is_wanted: bool,
+    is_snapshot_data: bool,
     ended: bool,
 }
 
-impl Tar {
+impl TarReader {
     /// Consumes tar bytes and returns those that belong to the snapshot file.
-    fn take(&mut self, mut bytes: &[u8]) -> Result<Vec<u8>, FormatError> {
+    fn consume(&mut self, mut bytes: &[u8]) -> Result<Vec<u8>, FormatError> {
         let mut data = Vec::new();
         // Only padding follows the end marker.
         while !bytes.is_empty() && !self.ended {
-            if self.left > 0 {
-                let left = usize::try_from(self.left).unwrap_or(usize::MAX);
-                let (part, rest) = bytes.split_at(left.min(bytes.len()));
-                if self.is_wanted {
+            if self.remaining > 0 {
+                let remaining = usize::try_from(self.remaining).unwrap_or(usize::MAX);
+                let (part, rest) = bytes.split_at(remaining.min(bytes.len()));
+                if self.is_snapshot_data {
                     data.extend_from_slice(part);
                 }
-                self.left -= part.len() as u64;
+                self.remaining -= part.len() as u64;
                 bytes = rest;
             } else if self.padding > 0 {
                 let skipped = self.padding.min(bytes.len());
@@ -276,35 +278,35 @@ impl Tar {
                 if let Ok(header) = <&[u8; BLOCK]>::try_from(self.header.as_slice()) {
                     let header = *header;
                     self.header.clear();
-                    self.begin(&header)?;
+                    self.start_member(&header)?;
                 }
             }
         }
         Ok(data)
     }
 
-    fn begin(&mut self, header: &[u8; BLOCK]) -> Result<(), FormatError> {
+    fn start_member(&mut self, header: &[u8; BLOCK]) -> Result<(), FormatError> {
         if header.iter().all(|byte| *byte == 0) {
             self.ended = true;
             return Ok(());
         }
         if number(header, CHECKSUM) != Some(checksum(header)) {
-            return Err(FormatError::NotOne);
+            return Err(FormatError::NotASnapshot);
         }
-        let size = number(header, SIZE).ok_or(FormatError::NotOne)?;
+        let size = number(header, SIZE).ok_or(FormatError::NotASnapshot)?;
         // A repacked archive may contain directories and extended headers, which are skipped.
-        self.is_wanted = matches!(header[KIND], b'0' | 0);
-        if self.is_wanted {
+        self.is_snapshot_data = matches!(header[KIND], b'0' | 0);
+        if self.is_snapshot_data {
             let name = field(header, NAME);
             let name = name.strip_prefix(b"./").unwrap_or(name);
             // Vault and OpenBao snapshots start with other members, and their data is incompatible.
-            if !name.starts_with(FOLDER.as_bytes()) && name != LAST.as_bytes() {
-                return Err(FormatError::NotOne);
+            if !name.starts_with(MEMBER_DIR.as_bytes()) && name != LAST_MEMBER.as_bytes() {
+                return Err(FormatError::NotASnapshot);
             }
         }
-        self.left = size;
-        let over = usize::try_from(size % BLOCK as u64).unwrap_or(0);
-        self.padding = over.next_multiple_of(BLOCK) - over;
+        self.remaining = size;
+        let remainder = usize::try_from(size % BLOCK as u64).unwrap_or(0);
+        self.padding = remainder.next_multiple_of(BLOCK) - remainder;
         Ok(())
     }
 }
@@ -316,8 +318,8 @@ fn field(header: &[u8; BLOCK], (at, length): (usize, usize)) -> &[u8] {
 }
 
 /// Parses an octal header field, which may be padded with spaces.
-fn number(header: &[u8; BLOCK], place: (usize, usize)) -> Option<u64> {
-    let text = std::str::from_utf8(field(header, place)).ok()?;
+fn number(header: &[u8; BLOCK], location: (usize, usize)) -> Option<u64> {
+    let text = std::str::from_utf8(field(header, location)).ok()?;
     u64::from_str_radix(text.trim(), 8).ok()
 }
 

@@ -25,12 +25,12 @@ use tenure_proto::{
 use tenure_raft::{limits::PEER_MESSAGE_BYTES_MAX, node::Node, peers::PeerChannel};
 use tonic::{Request, Response, Status};
 
-use super::File;
+use super::SnapshotUpload;
 use crate::{
     error::Error,
     pipeline::{
         Access, Context,
-        forward::{lost, never_sent, to_leader},
+        forward::{never_sent, prepare_forward, response_lost},
     },
 };
 
@@ -42,25 +42,25 @@ pub async fn restore(
     node: &Node,
     options: v1::RestoreOptions,
     context: &Context,
-    file: File,
+    file: SnapshotUpload,
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
-    let (channel, call) = to_leader(
+    let (channel, call) = prepare_forward(
         node,
         v1::RestoreOptions::METHOD,
         options.encode_to_vec().into(),
         context,
     )?;
     // Holds the local error that ended the upload. The leader sees only the end of the stream.
-    let broken: Arc<OnceLock<Status>> = Arc::default();
-    let answered = send_file(channel, call, file, Arc::clone(&broken)).await;
-    match answered {
-        Ok(answer) => v1::RestoreSnapshotResponse::decode(answer.into_inner().body)
+    let upload_error: Arc<OnceLock<Status>> = Arc::default();
+    let result = send_file(channel, call, file, Arc::clone(&upload_error)).await;
+    match result {
+        Ok(response) => v1::RestoreSnapshotResponse::decode(response.into_inner().body)
             .map_err(|_| Error::active_node_lost(Applied::Maybe).into()),
-        Err(status) => match broken.get() {
-            Some(own) => Err(own.clone()),
+        Err(status) => match upload_error.get() {
+            Some(local_error) => Err(local_error.clone()),
             None if !status.details().is_empty() => Err(status),
             None if never_sent(&status) => Err(Error::no_active_node().into()),
-            None => Err(lost(Access::Write, &status)),
+            None => Err(response_lost(Access::Write, &status)),
         },
     }
 }
@@ -70,16 +70,16 @@ pub async fn restore(
 fn send_file(
     channel: PeerChannel,
     call: ForwardRequest,
-    file: File,
-    broken: Arc<OnceLock<Status>>,
+    file: SnapshotUpload,
+    upload_error: Arc<OnceLock<Status>>,
 ) -> BoxFuture<'static, Result<Response<ForwardResponse>, Status>> {
     use forward_restore_request::Part;
-    let left = Duration::from_millis(call.timeout_ms);
-    let data = file.scan((), move |(), piece| {
-        std::future::ready(match piece {
+    let remaining = Duration::from_millis(call.timeout_ms);
+    let data = file.scan((), move |(), chunk| {
+        std::future::ready(match chunk {
             Ok(data) => Some(Part::Data(data)),
             Err(status) => {
-                let _ = broken.set(status);
+                let _ = upload_error.set(status);
                 None
             }
         })
@@ -87,7 +87,7 @@ fn send_file(
     let parts = stream::iter([Part::Call(call)]).chain(data);
     let parts = parts.map(|part| ForwardRestoreRequest { part: Some(part) });
     let mut request = Request::new(Parts(parts.boxed()));
-    request.set_timeout(left);
+    request.set_timeout(remaining);
     let mut client =
         ForwardServiceClient::new(channel).max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
     Box::pin(async move { client.forward_restore(request).await })

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tenure_core::state::{
-    Keyrings, RootKeys, RootKeysBefore, SealConfigs, ShareDigestSets, Store, StoreError, Stored,
-    StoredRootKeys, key_of, read_plain,
+    Keyrings, RootKeys, RootKeysBefore, SealConfigs, ShareDigestSets, Store, StoreError,
+    StoredRecord, StoredRootKeys, key_of, read_plain,
 };
-use tenure_raft::backup::Part;
+use tenure_raft::backup::BackupFrame;
 use tonic::Code;
 
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 /// The seal records found in a snapshot.
 pub struct SealRows {
     wanted: [Bytes; 6],
-    found: BTreeMap<Bytes, Stored>,
+    found: BTreeMap<Bytes, StoredRecord>,
 }
 
 impl SealRows {
@@ -29,7 +29,7 @@ impl SealRows {
     ///
     /// # Errors
     /// This node is sealed.
-    pub fn wanted_by(keys: &Keys) -> Result<Self, Error> {
+    pub fn for_keys(keys: &Keys) -> Result<Self, Error> {
         let keys = keys.get().ok_or_else(Error::sealed)?;
         let wanted = [
             key_of::<SealConfigs>(&()),
@@ -45,12 +45,12 @@ impl SealRows {
     }
 
     /// Stores the seal records in a decoded part.
-    pub fn look(&mut self, part: &Part) {
-        let Part::Records(records) = part else {
+    pub fn collect_from(&mut self, part: &BackupFrame) {
+        let BackupFrame::Records(records) = part else {
             return;
         };
         for record in records.iter().filter(|row| self.wanted.contains(&row.key)) {
-            let stored = Stored {
+            let stored = StoredRecord {
                 value: record.value.clone(),
                 create_revision: record.create_revision,
                 mod_revision: record.mod_revision,
@@ -64,20 +64,20 @@ impl SealRows {
     ///
     /// # Errors
     /// The snapshot has no keyring, so it could never be unsealed.
-    pub fn opened_with(&self, keys: &Keys) -> Result<Option<Unsealed>, Error> {
-        let whole = read_plain::<SealConfigs>(self, &())?.is_some()
+    pub fn unseal_with(&self, keys: &Keys) -> Result<Option<Unsealed>, Error> {
+        let has_keyring = read_plain::<SealConfigs>(self, &())?.is_some()
             && read_plain::<Keyrings>(self, &())?.is_some();
-        if !whole {
+        if !has_keyring {
             let message = "the snapshot has no keyring: it was taken from a cluster that was not \
                  initialized";
             return Err(Error::new(Code::InvalidArgument, "NO_KEYRING", message));
         }
-        Ok(keys.followed(self))
+        Ok(keys.keys_for_state(self))
     }
 }
 
 impl Store for SealRows {
-    fn get(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
+    fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
         Ok(self.found.get(key).cloned())
     }
 
@@ -86,7 +86,7 @@ impl Store for SealRows {
         start: &[u8],
         end: &[u8],
         limit: usize,
-    ) -> Result<Vec<(Bytes, Stored)>, StoreError> {
+    ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
         let inside = |key: &[u8]| start <= key && key < end;
         let rows = self.found.iter().filter(|(key, _)| inside(key));
         Ok(rows

@@ -8,10 +8,10 @@ mod keyring;
 mod restore;
 mod save;
 
-pub use tenure_raft::backup::{Decoder, FormatError, Part, Summary};
+pub use tenure_raft::backup::{BackupFrame, Decoder, FormatError, Summary};
 
 pub use self::{
     archive::{Unpacker, pack},
-    restore::{File, restore, restore_here},
-    save::{Frames, Saves},
+    restore::{SnapshotUpload, restore, restore_locally},
+    save::{Frames, SnapshotSaver},
 };

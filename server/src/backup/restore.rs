@@ -14,7 +14,7 @@ use tenure_core::{
 use tenure_edge::listen::Applied;
 use tenure_proto::{Rpc, v1};
 use tenure_raft::{
-    backup::{Decoder, Part, Summary},
+    backup::{BackupFrame, Decoder, Summary},
     node::{Restore, RestoreError},
 };
 use tokio::time::{Instant, timeout};
@@ -25,15 +25,15 @@ use crate::{
     error::Error,
     limits::{RESTORE_IDLE_MS, RESTORE_SWAP_MS_MAX},
     operations::timestamp,
-    pipeline::{Answer, Context, Pipeline, forward::found_nobody},
+    pipeline::{CallResponse, Context, Pipeline, forward::is_no_active_node},
     state::transaction,
 };
 
 /// The maximum number of swap attempts, if the caller's permissions keep changing concurrently.
-const RIGHTS_TRIES: usize = 5;
+const SWAP_ATTEMPTS_MAX: usize = 5;
 
 /// An uploaded snapshot file, as a stream of chunks.
-pub type File = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+pub type SnapshotUpload = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 /// Restores a snapshot, forwarding it if this node is a standby.
 ///
@@ -43,67 +43,68 @@ pub async fn restore(
     pipeline: &Pipeline,
     options: v1::RestoreOptions,
     context: &Context,
-    file: File,
+    file: SnapshotUpload,
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
     let sealed = pipeline.state.keys.is_sealed();
     if !sealed && !context.forwarded && !pipeline.state.node.is_active() {
         if context.options.no_forwarding {
-            return Err(Error::not_passed_on().into());
+            return Err(Error::forwarding_disabled().into());
         }
         pipeline
             .instance
             .metrics
-            .forwarded(v1::RestoreOptions::METHOD);
+            .record_forwarded(v1::RestoreOptions::METHOD);
         let restored = forward::restore(&pipeline.state.node, options, context, file).await;
         // The active node audits the request, if it was reached.
-        let found_nobody = restored.as_ref().is_err_and(found_nobody);
-        context.audit.set_forwarded(!found_nobody);
+        let was_not_delivered = restored.as_ref().is_err_and(is_no_active_node);
+        context.audit.set_forwarded(!was_not_delivered);
         return restored;
     }
-    restore_here(pipeline, options, context, file).await
+    restore_locally(pipeline, options, context, file).await
 }
 
 /// Restores a snapshot on this node, which must be the active node.
 ///
 /// # Errors
 /// The error to return to the caller.
-pub async fn restore_here(
+pub async fn restore_locally(
     pipeline: &Pipeline,
     options: v1::RestoreOptions,
     context: &Context,
-    file: File,
+    file: SnapshotUpload,
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
-    let restored = restore_unrecorded(pipeline, options, context, file).await;
-    let answer = restored.map(Answer::new);
-    let answer = pipeline.audit_answer(&options, context, answer).await?;
-    Ok(answer.into_message()?)
+    let restored = restore_unaudited(pipeline, options, context, file).await;
+    let response = restored.map(CallResponse::new);
+    let response = pipeline.audit_response(&options, context, response).await?;
+    Ok(response.into_message()?)
 }
 
-async fn restore_unrecorded(
+async fn restore_unaudited(
     pipeline: &Pipeline,
     options: v1::RestoreOptions,
     context: &Context,
-    file: File,
+    file: SnapshotUpload,
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
-    let allowed = pipeline.carry_out(&options, context).await?;
+    let allowed = pipeline.execute(&options, context).await?;
     allowed.ok_or_else(Error::no_active_node)?;
     pipeline.audit_request(&options, context, None).await?;
-    let rows = SealRows::wanted_by(&pipeline.state.keys)?;
+    let rows = SealRows::for_keys(&pipeline.state.keys)?;
     let mut restore = pipeline
         .state
         .node
         .begin_restore()
         .await
         .map_err(Error::from)?;
-    let (summary, rows) = take(&mut restore, file, rows, context.deadline).await?;
-    let opened = rows.opened_with(&pipeline.state.keys)?;
+    let (summary, rows) = stage(&mut restore, file, rows, context.deadline).await?;
+    let snapshot_keys = rows.unseal_with(&pipeline.state.keys)?;
     let sealer = &pipeline.instance.sealer;
     sealer.check_snapshot_seal_type(&rows)?;
     // A snapshot from before a rekey can be decrypted too, but would make the old shares valid
     // again.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
-    let is_ours = (opened.as_ref()).is_some_and(|opened| opened.has_root_of(&current));
-    if !is_ours && !options.force {
+    let has_same_root_key = (snapshot_keys.as_ref())
+        .is_some_and(|snapshot_keys| snapshot_keys.has_same_root_key(&current));
+    if !has_same_root_key && !options.force {
         return Err(keyring_mismatch().into());
     }
     let wrapped_key = sealer.wrapped_key_for_snapshot(&rows).await?;
@@ -122,17 +123,17 @@ async fn restore_unrecorded(
         txn.insert_plain::<StoredRootKeys>(&(), wrapped_key)
             .map_err(Error::from)?;
     }
-    let end = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
-    let mut tries = 1;
+    let deadline = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
+    let mut attempts = 1;
     let revision = loop {
         // The upload may have taken a long time. The caller must still be authorized at the moment
         // of the swap.
-        let rights = pipeline.still_allowed(&options, context).await?;
+        let auth_reads = pipeline.still_allowed(&options, context).await?;
         // The transaction emits no events, so the barrier has nothing more to encrypt.
         let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
-        let on_top = transaction(rights, txn.clone(), &keys.barrier).map_err(Error::from)?;
-        match restore.swap_in(&verified, on_top, end).await {
-            Err(RestoreError::Changed) if tries < RIGHTS_TRIES => tries += 1,
+        let extra_txn = transaction(auth_reads, txn.clone(), &keys.barrier).map_err(Error::from)?;
+        match restore.swap_in(&verified, extra_txn, deadline).await {
+            Err(RestoreError::Changed) if attempts < SWAP_ATTEMPTS_MAX => attempts += 1,
             done => break done.map_err(Error::from)?,
         }
     };
@@ -141,7 +142,7 @@ async fn restore_unrecorded(
         snapshot_revision = summary.revision,
         records = summary.records,
         forced = options.force,
-        sealed = opened.is_none(),
+        sealed = snapshot_keys.is_none(),
         remote = context.remote,
         request_id = context.trace_id,
         "a snapshot was restored; expiration is held until it is resumed"
@@ -155,9 +156,9 @@ async fn restore_unrecorded(
 }
 
 /// Stages the file and decodes it on the way, so that invalid input fails early.
-async fn take(
+async fn stage(
     restore: &mut Restore,
-    mut file: File,
+    mut file: SnapshotUpload,
     mut rows: SealRows,
     deadline: Instant,
 ) -> Result<(Summary, SealRows), Status> {
@@ -170,22 +171,22 @@ async fn take(
         let next = timeout(idle, file.next()).await.map_err(|_| stalled())?;
         let Some(bytes) = next else { break };
         unpacker.push(&bytes?);
-        while let Some(piece) = unpacker.piece().map_err(refused)? {
-            decoder.push(&piece);
-            while let Some(part) = decoder.part().map_err(refused)? {
-                if let Part::Records(_) = part {
-                    rows.look(&part);
+        while let Some(chunk) = unpacker.next_chunk().map_err(format_error)? {
+            decoder.push(&chunk);
+            while let Some(part) = decoder.next_frame().map_err(format_error)? {
+                if let BackupFrame::Records(_) = part {
+                    rows.collect_from(&part);
                 }
             }
-            restore.push(&piece).await.map_err(Error::from)?;
+            restore.push(&chunk).await.map_err(Error::from)?;
         }
     }
-    unpacker.finish().map_err(refused)?;
-    let summary = decoder.finish().map_err(refused)?;
+    unpacker.finish().map_err(format_error)?;
+    let summary = decoder.finish().map_err(format_error)?;
     Ok((summary, rows))
 }
 
-fn refused(error: tenure_raft::backup::FormatError) -> Status {
+fn format_error(error: tenure_raft::backup::FormatError) -> Status {
     Error::from(error).into()
 }
 

@@ -27,15 +27,15 @@ pub type Frames = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 /// Limits concurrent snapshot downloads, because each pins old versions of the state.
 #[derive(Clone, Debug)]
-pub struct Saves(Arc<Semaphore>);
+pub struct SnapshotSaver(Arc<Semaphore>);
 
-impl Default for Saves {
+impl Default for SnapshotSaver {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(SAVES_MAX)))
     }
 }
 
-impl Saves {
+impl SnapshotSaver {
     /// Authorizes the caller and streams a snapshot.
     ///
     /// # Errors
@@ -44,16 +44,16 @@ impl Saves {
         let call = v1::SaveSnapshotRequest {};
         pipeline.serve(&call, context).await?;
         let frames = self.frames(pipeline, context).await;
-        if let Err(refused) = &frames {
+        if let Err(error) = &frames {
             // The request was already audited as successful, so record the failure too.
-            (pipeline.audit_end(&call, context, Err(refused.clone()))).await;
+            (pipeline.audit_end(&call, context, Err(error.clone()))).await;
         }
         frames
     }
 
     async fn frames(&self, pipeline: &Pipeline, context: &Context) -> Result<Frames, Status> {
-        let turn = Arc::clone(&self.0).try_acquire_owned();
-        let turn = turn.map_err(|_| {
+        let permit = Arc::clone(&self.0).try_acquire_owned();
+        let permit = permit.map_err(|_| {
             let message =
                 format!("this node is already streaming the maximum of {SAVES_MAX} snapshots");
             Status::from(Error::new(Code::ResourceExhausted, "OVERLOADED", message))
@@ -71,32 +71,32 @@ impl Saves {
             request_id = context.trace_id,
             "saving a snapshot"
         );
-        let end = Instant::now() + Duration::from_millis(SAVE_MS_MAX);
+        let deadline = Instant::now() + Duration::from_millis(SAVE_MS_MAX);
         // The permit is released together with the view, so a stalled receiver holds neither.
-        let frames = backup::save(view, cluster_id, turn).map(|frame| frame.map_err(broken_off));
-        let late = stream::once(async move {
-            sleep_until(end).await;
+        let frames = backup::save(view, cluster_id, permit).map(|frame| frame.map_err(interrupted));
+        let timed_out = stream::once(async move {
+            sleep_until(deadline).await;
             let message = "timed out saving the snapshot";
             Err(Error::new(Code::DeadlineExceeded, "DEADLINE_EXCEEDED", message).into())
         });
-        let state = (frames, Box::pin(late), false);
-        let bounded = stream::unfold(state, |(mut frames, mut late, over)| async move {
-            if over {
+        let state = (frames, Box::pin(timed_out), false);
+        let bounded = stream::unfold(state, |(mut frames, mut timed_out, finished)| async move {
+            if finished {
                 return None;
             }
-            let (item, over) = tokio::select! {
+            let (item, finished) = tokio::select! {
                 biased;
                 item = frames.next() => (item?, false),
-                item = late.next() => (item?, true),
+                item = timed_out.next() => (item?, true),
             };
-            let over = over || item.is_err();
-            Some((item, (frames, late, over)))
+            let finished = finished || item.is_err();
+            Some((item, (frames, timed_out, finished)))
         });
         Ok(Box::pin(bounded))
     }
 }
 
-fn broken_off(error: SaveError) -> Status {
+fn interrupted(error: SaveError) -> Status {
     tracing::warn!(%error, "snapshot save was interrupted");
     let message = "snapshot save was interrupted: the state was replaced or could not be read";
     Error::new(Code::Aborted, "SNAPSHOT_BROKEN_OFF", message).into()

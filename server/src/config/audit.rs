@@ -58,21 +58,24 @@ impl AuditDevice {
         options: BTreeMap<String, String>,
         prefixing: bool,
     ) -> Result<Self, (String, String)> {
-        let wrong = |what: &str, problem: &str| Err((what.to_owned(), problem.to_owned()));
+        let invalid = |key: &str, problem: &str| Err((key.to_owned(), problem.to_owned()));
         let path = path.trim_matches('/');
         if tenure_core::types::Path::parse(path).is_err() {
-            return wrong(
+            return invalid(
                 "path",
                 "must be a valid path without . or .. segments, such as file",
             );
         }
         if !["file", STDOUT].contains(&kind) {
-            return wrong("type", "unknown backend type; must be file or stdout");
+            return invalid("type", "unknown backend type; must be file or stdout");
         }
         let is_text = |text: &str| text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control);
         if !is_text(description) || !options.values().all(|text| is_text(text)) {
-            return wrong("options", "the description and each option must be at most 512 bytes, without control \
-                 characters");
+            return invalid(
+                "options",
+                "the description and each option must be at most 512 bytes, without control \
+                 characters",
+            );
         }
         let mut device = Self {
             path: path.to_owned(),
@@ -96,23 +99,33 @@ impl AuditDevice {
                 }
                 ("hmac_accessor", "true" | "1") => {}
                 ("hmac_accessor", "false" | "0") => device.hmac_accessor = false,
-                ("hmac_accessor", _) => return wrong(name, "must be true or false"),
+                ("hmac_accessor", _) => return invalid(name, "must be true or false"),
                 ("prefix", "") | ("log_raw", "false" | "0") | ("mode", "0600" | "600") => {}
                 ("format", "json") | ("elide_list_responses", _) => {}
                 ("prefix", prefix) if prefixing => prefix.clone_into(&mut device.prefix),
-                ("prefix", _) => return wrong(name, "requires allow_audit_log_prefixing = true"),
-                ("log_raw", _) => return wrong(name, "must be false; secrets are never logged in plain text"),
-                ("mode", _) => return wrong(name, "must be 0600; only the server's user may access the audit log"),
-                ("format", _) => return wrong(name, "must be json"),
-                _ => return wrong("options", "contains an unknown option"),
+                ("prefix", _) => return invalid(name, "requires allow_audit_log_prefixing = true"),
+                ("log_raw", _) => {
+                    return invalid(
+                        name,
+                        "must be false; secrets are never logged in plain text",
+                    );
+                }
+                ("mode", _) => {
+                    return invalid(
+                        name,
+                        "must be 0600; only the server's user may access the audit log",
+                    );
+                }
+                ("format", _) => return invalid(name, "must be json"),
+                _ => return invalid("options", "contains an unknown option"),
             }
         }
         match (kind, file) {
             (STDOUT, "") | ("file", STDOUT) => {}
-            (STDOUT, _) => return wrong("file_path", "must not be set for type stdout"),
-            (_, "") => return wrong("file_path", "file_path is required"),
+            (STDOUT, _) => return invalid("file_path", "must not be set for type stdout"),
+            (_, "") => return invalid("file_path", "file_path is required"),
             (_, path) if !Path::new(path).is_absolute() => {
-                return wrong("file_path", "must be absolute");
+                return invalid("file_path", "must be absolute");
             }
             (_, path) => device.file = Some(path.into()),
         }
@@ -129,7 +142,7 @@ pub(super) fn read(
 ) -> Result<AuditDevice, ConfigError> {
     let label = section.label();
     let mut section = section.with(&keys::AUDIT);
-    let text = |set: Option<tenure_edge::config::Set<String>>| set.map(|set| set.value);
+    let text = |set: Option<tenure_edge::config::Configured<String>>| set.map(|set| set.value);
     let path = text(section.parse("path", as_string)?).or(label);
     let description = text(section.parse("description", as_string)?).unwrap_or_default();
     let mut options = BTreeMap::new();
@@ -147,7 +160,7 @@ pub(super) fn read(
     // Allow a prefix for now. Another file may set `allow_audit_log_prefixing`, so it is checked
     // after merging.
     let device = AuditDevice::new(&path, kind, &description, options, true);
-    let device = device.map_err(|(what, problem)| section.error(&what, problem))?;
+    let device = device.map_err(|(key, problem)| section.error(&key, problem))?;
     section.finish(warnings)?;
     Ok(device)
 }

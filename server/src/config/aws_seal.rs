@@ -41,8 +41,12 @@ pub(super) fn read(
     };
     let key_id = key_id.map(|set| set.value).or_else(from_environment);
     let key_id = key_id.filter(|id| !id.is_empty());
-    let key_id = key_id
-        .ok_or_else(|| section.error("kms_key_id", "is required unless VAULT_AWSKMS_SEAL_KEY_ID is set"))?;
+    let key_id = key_id.ok_or_else(|| {
+        section.error(
+            "kms_key_id",
+            "is required unless VAULT_AWSKMS_SEAL_KEY_ID is set",
+        )
+    })?;
     let endpoint = endpoint.map(|set| set.value);
     let is_address = |url: &String| url.starts_with("https://") || url.starts_with("http://");
     if !endpoint.as_ref().is_none_or(is_address) {
@@ -54,7 +58,8 @@ pub(super) fn read(
     {
         warnings.push(
             "seal \"awskms\": endpoint: TLS is not used, so the root key crosses the \
-             network in plain text".to_owned(),
+             network in plain text"
+                .to_owned(),
         );
     }
     let keys = match (access_key, secret_key) {

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use tenure_edge::config::{
-    ApiUrl, ConfigError, Environment, HostPort, LogFormat, LogLevel, NodeName, Origin, Set, fill,
+    ApiUrl, ConfigError, Configured, Environment, HostPort, LogFormat, LogLevel, NodeName, Origin,
+    expand_address_templates,
 };
 
 use super::defaults;
@@ -11,8 +12,13 @@ use super::keys::{VARIABLES, Variable};
 use super::read::Draft;
 
 pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
-    let api = |text: &str| ApiUrl::parse(&fill(text)?);
-    let cluster = |text: &str| HostPort::parse(&fill(text)?, Some(defaults::CLUSTER_PORT));
+    let api = |text: &str| ApiUrl::parse(&expand_address_templates(text)?);
+    let cluster = |text: &str| {
+        HostPort::parse(
+            &expand_address_templates(text)?,
+            Some(defaults::CLUSTER_PORT),
+        )
+    };
     let path = |text: &str| Ok(PathBuf::from(text));
     for Variable { name, key } in VARIABLES {
         let Some((variable, text)) = env.get(name) else {
@@ -38,12 +44,12 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
 }
 
 fn set<T>(
-    slot: &mut Option<Set<T>>,
+    slot: &mut Option<Configured<T>>,
     value: Result<T, String>,
     origin: &Origin,
 ) -> Result<(), String> {
     let origin = origin.clone();
-    *slot = Some(Set {
+    *slot = Some(Configured {
         value: value?,
         origin,
     });

@@ -50,7 +50,7 @@ pub(super) fn read(
         }
     };
     let cluster_address = section.parse("cluster_address", |v| listen_address(&as_address(v)?))?;
-    let unauthenticated_access = read_open_calls(&mut section, warnings)?;
+    let unauthenticated_access = read_unauthenticated_access(&mut section, warnings)?;
     section.finish(warnings)?;
     Ok(Draft {
         edge,
@@ -61,11 +61,11 @@ pub(super) fn read(
 
 /// Reads the settings for unauthenticated endpoints. The key names match OpenBao's, as does the
 /// default of requiring a token.
-fn read_open_calls(
+fn read_unauthenticated_access(
     section: &mut Section,
     warnings: &mut Vec<String>,
 ) -> Result<UnauthenticatedAccess, ConfigError> {
-    let mut is_open = |key: &str| -> Result<bool, ConfigError> {
+    let mut is_allowed = |key: &str| -> Result<bool, ConfigError> {
         let Some(set) = section.parse(key, as_bool)? else {
             return Ok(false);
         };
@@ -79,7 +79,7 @@ fn read_open_calls(
         Ok(!set.value)
     };
     Ok(UnauthenticatedAccess {
-        rekey: is_open("disable_unauthed_rekey_endpoints")?,
-        generate_root: is_open("disable_unauthed_generate_root_endpoints")?,
+        rekey: is_allowed("disable_unauthed_rekey_endpoints")?,
+        generate_root: is_allowed("disable_unauthed_generate_root_endpoints")?,
     })
 }

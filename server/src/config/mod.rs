@@ -28,7 +28,7 @@ use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 
 pub use audit::{AuditConfig, AuditDevice};
 pub use aws_seal::AwsKmsSeal;
-pub use changes::{needs_restart, pairs};
+pub use changes::{matching_listeners, needs_restart};
 pub use seal::{KeySource, SealStanza, StaticSeal, TransitSeal};
 pub use storage::TemporaryData;
 
@@ -156,7 +156,7 @@ impl Config {
     /// result. Later files override earlier ones, except that listeners accumulate.
     pub fn load(paths: &[PathBuf], env: &Environment) -> Result<Self, ConfigError> {
         let mut draft = read::Draft::default();
-        for file in source::files_of(paths)? {
+        for file in source::expand_paths(paths)? {
             let (path, document) = source::read(&file)?;
             draft.merge(read::read(path, document)?);
         }
@@ -171,7 +171,7 @@ impl Config {
     /// Fails if a file cannot be read, or sets something that dev mode controls.
     pub fn dev_with(self, paths: &[PathBuf]) -> Result<Self, ConfigError> {
         let mut draft = read::Draft::default();
-        for file in source::files_of(paths)? {
+        for file in source::expand_paths(paths)? {
             let (path, document) = source::read(&file)?;
             draft.merge(read::read(path, document)?);
         }

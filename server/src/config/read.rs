@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tenure_core::hcl::Document;
 use tenure_edge::config::{
-    ApiUrl, ConfigError, Environment, HostPort, ListenerTls, LogConfig, LogFormat, LogLevel,
-    NodeName, Origin, Section, Set, Value, as_address, as_bool, as_string, listen_address,
+    ApiUrl, ConfigError, Configured, Environment, HostPort, ListenerTls, LogConfig, LogFormat,
+    LogLevel, NodeName, Origin, Section, Value, as_address, as_bool, as_string, listen_address,
 };
 
 use super::storage::{self, StorageDraft};
@@ -22,21 +22,21 @@ use super::{
 pub(super) struct Draft {
     pub listeners: Vec<listener::Draft>,
     pub storage: Option<StorageDraft>,
-    pub api_addr: Option<Set<ApiUrl>>,
-    pub cluster_addr: Option<Set<HostPort>>,
-    pub cluster_name: Option<Set<String>>,
-    pub default_lease_ttl: Option<Set<Duration>>,
-    pub max_lease_ttl: Option<Set<Duration>>,
-    pub default_max_request_duration: Option<Set<Duration>>,
-    pub log_level: Option<Set<LogLevel>>,
-    pub log_format: Option<Set<LogFormat>>,
-    pub prometheus_address: Option<Set<SocketAddr>>,
+    pub api_addr: Option<Configured<ApiUrl>>,
+    pub cluster_addr: Option<Configured<HostPort>>,
+    pub cluster_name: Option<Configured<String>>,
+    pub default_lease_ttl: Option<Configured<Duration>>,
+    pub max_lease_ttl: Option<Configured<Duration>>,
+    pub default_max_request_duration: Option<Configured<Duration>>,
+    pub log_level: Option<Configured<LogLevel>>,
+    pub log_format: Option<Configured<LogFormat>>,
+    pub prometheus_address: Option<Configured<SocketAddr>>,
     pub seal: Option<SealStanza>,
     pub audits: Vec<AuditDevice>,
-    pub api_audit_creation: Option<Set<bool>>,
-    pub audit_prefixing: Option<Set<bool>>,
-    pub node_id_env: Option<Set<NodeName>>,
-    pub path_env: Option<Set<PathBuf>>,
+    pub api_audit_creation: Option<Configured<bool>>,
+    pub audit_prefixing: Option<Configured<bool>>,
+    pub node_id_env: Option<Configured<NodeName>>,
+    pub path_env: Option<Configured<PathBuf>>,
     pub warnings: Vec<String>,
 }
 
@@ -44,30 +44,30 @@ impl Draft {
     /// Merges a later file. Its values override earlier ones, and its listeners and audit devices
     /// are appended.
     pub fn merge(&mut self, later: Draft) {
-        fn win<T>(slot: &mut Option<T>, later: Option<T>) {
+        fn overwrite<T>(slot: &mut Option<T>, later: Option<T>) {
             if later.is_some() {
                 *slot = later;
             }
         }
         self.listeners.extend(later.listeners);
         self.warnings.extend(later.warnings);
-        win(&mut self.storage, later.storage);
-        win(&mut self.api_addr, later.api_addr);
-        win(&mut self.cluster_addr, later.cluster_addr);
-        win(&mut self.cluster_name, later.cluster_name);
-        win(&mut self.default_lease_ttl, later.default_lease_ttl);
-        win(&mut self.max_lease_ttl, later.max_lease_ttl);
-        win(
+        overwrite(&mut self.storage, later.storage);
+        overwrite(&mut self.api_addr, later.api_addr);
+        overwrite(&mut self.cluster_addr, later.cluster_addr);
+        overwrite(&mut self.cluster_name, later.cluster_name);
+        overwrite(&mut self.default_lease_ttl, later.default_lease_ttl);
+        overwrite(&mut self.max_lease_ttl, later.max_lease_ttl);
+        overwrite(
             &mut self.default_max_request_duration,
             later.default_max_request_duration,
         );
-        win(&mut self.log_level, later.log_level);
-        win(&mut self.log_format, later.log_format);
-        win(&mut self.prometheus_address, later.prometheus_address);
-        win(&mut self.seal, later.seal);
+        overwrite(&mut self.log_level, later.log_level);
+        overwrite(&mut self.log_format, later.log_format);
+        overwrite(&mut self.prometheus_address, later.prometheus_address);
+        overwrite(&mut self.seal, later.seal);
         self.audits.extend(later.audits);
-        win(&mut self.api_audit_creation, later.api_audit_creation);
-        win(&mut self.audit_prefixing, later.audit_prefixing);
+        overwrite(&mut self.api_audit_creation, later.api_audit_creation);
+        overwrite(&mut self.audit_prefixing, later.audit_prefixing);
     }
 
     /// Applies defaults and runs the checks that need the merged configuration.
@@ -97,13 +97,13 @@ impl Draft {
                 problem: "at most 16 listeners are allowed",
             });
         }
-        self.warn_of(&listeners, first);
+        self.warn_about_listeners(&listeners, first);
         let cluster_listen = cluster_listen(first)?;
         let api_addr = self.api_addr(first)?;
         let cluster_addr = match self.cluster_addr.take() {
             Some(set) => set.value,
             None => HostPort::new(api_addr.host_port().host(), cluster_listen.port())
-                .map_err(|problem| derived("cluster_addr", problem))?,
+                .map_err(|problem| derived_value_error("cluster_addr", problem))?,
         };
         let (default_lease_ttl, max_lease_ttl) = self.lease_ttls()?;
         let audit = self.audit()?;
@@ -154,7 +154,7 @@ impl Draft {
             }
         }
         let (default_lease_ttl, max_lease_ttl) = self.lease_ttls()?;
-        let set = |set: Option<Set<String>>| set.map(|set| set.value);
+        let set = |set: Option<Configured<String>>| set.map(|set| set.value);
         Ok(Config {
             default_lease_ttl,
             max_lease_ttl,
@@ -174,7 +174,7 @@ impl Draft {
 
     /// Builds the audit configuration, checking for conflicts between devices from all files.
     fn audit(&mut self) -> Result<AuditConfig, ConfigError> {
-        let is_set = |set: &Option<Set<bool>>| set.as_ref().is_some_and(|set| set.value);
+        let is_set = |set: &Option<Configured<bool>>| set.as_ref().is_some_and(|set| set.value);
         let audit = AuditConfig {
             devices: std::mem::take(&mut self.audits),
             api_creation: is_set(&self.api_audit_creation),
@@ -182,12 +182,12 @@ impl Draft {
         };
         let mut names: Vec<_> = audit.devices.iter().map(|device| &device.path).collect();
         names.sort();
-        let wrong = |problem| ConfigError::Missing {
+        let invalid = |problem| ConfigError::Missing {
             key: "audit",
             problem,
         };
         if names.windows(2).any(|two| two[0] == two[1]) {
-            return Err(wrong("two devices have the same name"));
+            return Err(invalid("two devices have the same name"));
         }
         let files = audit
             .devices
@@ -196,16 +196,16 @@ impl Draft {
         let mut files: Vec<_> = files.collect();
         files.sort();
         if files.windows(2).any(|two| two[0] == two[1]) {
-            return Err(wrong("two devices write to the same file"));
+            return Err(invalid("two devices write to the same file"));
         }
         let has_prefix = |device: &AuditDevice| !device.prefix.is_empty();
         if !audit.prefixing && audit.devices.iter().any(has_prefix) {
-            return Err(wrong("prefix: requires allow_audit_log_prefixing = true"));
+            return Err(invalid("prefix: requires allow_audit_log_prefixing = true"));
         }
         Ok(audit)
     }
 
-    fn warn_of(&mut self, listeners: &[Listener], first: &Listener) {
+    fn warn_about_listeners(&mut self, listeners: &[Listener], first: &Listener) {
         for listener in listeners {
             let address = &listener.edge.address;
             if address.tcp().is_some() && listener.edge.tls == ListenerTls::Disabled {
@@ -240,8 +240,11 @@ impl Draft {
             && let Some(cluster) = &self.cluster_addr
         {
             // Assume that the host which serves the peer port also serves the API.
-            let at = HostPort::new(cluster.value.host(), address.port());
-            let api_addr = ApiUrl::new(tls, at.map_err(|problem| derived("api_addr", problem))?);
+            let host_port = HostPort::new(cluster.value.host(), address.port());
+            let api_addr = ApiUrl::new(
+                tls,
+                host_port.map_err(|problem| derived_value_error("api_addr", problem))?,
+            );
             self.warnings.push(format!(
                 "api_addr: is not set; using {api_addr}, based on the host of cluster_addr"
             ));
@@ -254,9 +257,9 @@ impl Draft {
                      is not set; set it to the URL at which clients reach this node",
             });
         }
-        let at = HostPort::new(&address.ip().to_string(), address.port())
-            .map_err(|problem| derived("api_addr", problem))?;
-        Ok(ApiUrl::new(tls, at))
+        let host_port = HostPort::new(&address.ip().to_string(), address.port())
+            .map_err(|problem| derived_value_error("api_addr", problem))?;
+        Ok(ApiUrl::new(tls, host_port))
     }
 
     fn lease_ttls(&self) -> Result<(Duration, Duration), ConfigError> {
@@ -280,7 +283,7 @@ impl Draft {
     }
 }
 
-fn derived(key: &str, problem: String) -> ConfigError {
+fn derived_value_error(key: &str, problem: String) -> ConfigError {
     ConfigError::Key {
         origin: Origin::Default,
         key: key.to_owned(),
@@ -292,18 +295,18 @@ fn cluster_listen(first: &Listener) -> Result<SocketAddr, ConfigError> {
     if let Some(address) = first.cluster_address {
         return Ok(address);
     }
-    let needed = |problem| ConfigError::Missing {
+    let required = |problem| ConfigError::Missing {
         key: "listener: cluster_address",
         problem,
     };
     let address = first.edge.address.tcp();
-    let address = address.ok_or_else(|| needed("is required without a listener \"tcp\""))?;
+    let address = address.ok_or_else(|| required("is required without a listener \"tcp\""))?;
     // Port 0 requests any free port, for the peer port too.
     let port = match address.port() {
         0 => Some(0),
         port => port.checked_add(1),
     };
-    let port = port.ok_or_else(|| needed("is required when the listener uses port 65535"))?;
+    let port = port.ok_or_else(|| required("is required when the listener uses port 65535"))?;
     Ok(SocketAddr::new(address.ip(), port))
 }
 
@@ -374,7 +377,7 @@ fn cluster_name(value: &Value) -> Result<String, String> {
 fn read_telemetry(
     section: Section,
     warnings: &mut Vec<String>,
-) -> Result<Option<Set<SocketAddr>>, ConfigError> {
+) -> Result<Option<Configured<SocketAddr>>, ConfigError> {
     let mut section = section.with(&keys::TELEMETRY);
     let address = section.parse("prometheus_address", |v| {
         let text = as_address(v)?;

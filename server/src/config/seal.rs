@@ -101,13 +101,17 @@ impl KeySource {
                 Err(_) => Err(format!("environment variable {name} is not set")),
             },
             Self::File(path) => {
-                let failed = |error: std::io::Error| format!("failed to read {}: {error}", path.display());
+                let failed =
+                    |error: std::io::Error| format!("failed to read {}: {error}", path.display());
                 let file = std::fs::metadata(path).map_err(failed)?;
                 if file.permissions().mode() & 0o077 != 0 {
                     tracing::warn!(path = %path.display(), "the key file is accessible to users other than its owner");
                 }
                 if file.len() > FILE_BYTES_MAX {
-                    return Err(format!("{}: the file is too large to be a key", path.display()));
+                    return Err(format!(
+                        "{}: the file is too large to be a key",
+                        path.display()
+                    ));
                 }
                 std::fs::read(path).map(Zeroizing::new).map_err(failed)
             }
@@ -120,7 +124,8 @@ impl KeySource {
     /// Fails if it cannot be read or is empty. The message never includes the secret.
     pub fn text(&self) -> Result<Secret<String>, String> {
         let bytes = self.bytes()?;
-        let text = std::str::from_utf8(&bytes).map_err(|_| format!("{self:?} is not valid UTF-8"))?;
+        let text =
+            std::str::from_utf8(&bytes).map_err(|_| format!("{self:?} is not valid UTF-8"))?;
         match text.trim() {
             "" => Err(format!("{self:?} is empty")),
             text => Ok(Secret::new(text.to_owned())),
@@ -139,9 +144,9 @@ impl KeySource {
             Some(Zeroizing::new(decoded))
         };
         let exact = |bytes: &[u8]| bytes.try_into().ok().map(Secret::new);
-        exact(&bytes)
-            .or_else(|| exact(&decoded()?))
-            .ok_or_else(|| format!("{self:?} must be a {KEY_BYTES}-byte key, in raw, hex or base64 form"))
+        exact(&bytes).or_else(|| exact(&decoded()?)).ok_or_else(|| {
+            format!("{self:?} must be a {KEY_BYTES}-byte key, in raw, hex or base64 form")
+        })
     }
 }
 
@@ -207,9 +212,9 @@ fn read_static(section: Section, warnings: &mut Vec<String>) -> Result<StaticSea
 fn segment(value: &Value) -> Result<String, String> {
     let text = as_string(value)?;
     let text = text.trim_matches('/');
-    let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-    let whole = text.split('/').all(|part| !matches!(part, "" | "." | ".."));
-    if !whole || !text.chars().all(good) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
+    let is_canonical = text.split('/').all(|part| !matches!(part, "" | "." | ".."));
+    if !is_canonical || !text.chars().all(is_allowed) {
         return Err("must be letters, digits, -, _ and ., in segments separated by /".into());
     }
     Ok(text.to_owned())
@@ -245,7 +250,12 @@ fn read_transit(section: Section, warnings: &mut Vec<String>) -> Result<TransitS
             .into_iter()
             .find(|name| std::env::var_os(name).is_some())
             .map(|name| KeySource::Env(name.to_owned()))
-            .ok_or_else(|| section.error("token", "is required unless VAULT_TOKEN or BAO_TOKEN is set"))?,
+            .ok_or_else(|| {
+                section.error(
+                    "token",
+                    "is required unless VAULT_TOKEN or BAO_TOKEN is set",
+                )
+            })?,
     };
     let tls_client = match (client_cert, client_key) {
         (None, None) => None,

@@ -67,8 +67,8 @@ impl StorageDraft {
                 });
             }
         };
-        let of_host = || env.host_name().and_then(|name| NodeName::parse(name).ok());
-        let node_id = node_id.or(self.node_id).or_else(of_host);
+        let from_host_name = || env.host_name().and_then(|name| NodeName::parse(name).ok());
+        let node_id = node_id.or(self.node_id).or_else(from_host_name);
         Ok(StorageConfig {
             path,
             temporary,
@@ -172,12 +172,19 @@ fn read_retry_join(section: Section, warnings: &mut Vec<String>) -> Result<Retry
     let peer_addr = match (peer, &api_addr) {
         (Some(set), _) => set.value,
         (None, Some(api)) => {
-            let at = api.host_port();
-            let port = at.port().checked_add(1).unwrap_or(defaults::CLUSTER_PORT);
-            HostPort::new(at.host(), port).map_err(|e| section.error("leader_api_addr", e))?
+            let host_port = api.host_port();
+            let port = host_port
+                .port()
+                .checked_add(1)
+                .unwrap_or(defaults::CLUSTER_PORT);
+            HostPort::new(host_port.host(), port)
+                .map_err(|e| section.error("leader_api_addr", e))?
         }
         (None, None) => {
-            let missing = section.error("leader_peer_addr", "is required unless leader_api_addr is set");
+            let missing = section.error(
+                "leader_peer_addr",
+                "is required unless leader_api_addr is set",
+            );
             // Report an unsupported key such as `auto_join` first, because that error is more
             // helpful.
             section.finish(warnings)?;
@@ -198,8 +205,8 @@ pub struct TemporaryData(tempfile::TempDir);
 
 impl TemporaryData {
     pub(super) fn new() -> std::io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("tenure-").tempdir()?;
-        Ok(Self(folder))
+        let directory = tempfile::Builder::new().prefix("tenure-").tempdir()?;
+        Ok(Self(directory))
     }
 
     /// Returns the directory's path.

@@ -1,6 +1,6 @@
 //! Table-driven tests of valid and invalid configurations.
 
-mod field;
+mod real_world;
 
 use super::*;
 use std::fs;
@@ -17,7 +17,10 @@ fn load_in(files: &[(&str, &str)], env: &Environment) -> Result<Config, ConfigEr
 }
 
 fn load(hcl: &str) -> Result<Config, ConfigError> {
-    load_in(&[("tenure.hcl", hcl)], &Environment::of([], Some("host-1")))
+    load_in(
+        &[("tenure.hcl", hcl)],
+        &Environment::from_pairs([], Some("host-1")),
+    )
 }
 
 const FULL: &str = r#"
@@ -63,7 +66,7 @@ ui                = false
 "#;
 
 #[test]
-fn a_whole_configuration() {
+fn full_configuration_is_parsed() {
     let config = load(FULL).unwrap();
     let listener = &config.listeners[0];
     assert_eq!(listener.edge.address.to_string(), "10.0.0.5:8200");
@@ -120,7 +123,7 @@ fn a_whole_configuration() {
 }
 
 #[test]
-fn the_json_form_is_the_same() {
+fn json_configuration_is_parsed() {
     let json = r#"{
       "listener": [{"tcp": {"address": "127.0.0.1:8200", "tls_disable": 1}}],
       "storage": {"raft": {"path": "/d", "node_id": "a",
@@ -152,12 +155,12 @@ fn files_merge_and_the_environment_wins() {
     let a = format!("{PLAIN}{RAFT}log_level = \"warn\"\ncluster_name = \"a\"\n");
     let b = "log_level = \"error\"\nlistener \"tcp\" {\n address = \"127.0.0.1:9\"\n tls_disable = true\n}";
     let files = [("a.hcl", a.as_str()), ("b.hcl", b)];
-    let config = load_in(&files, &Environment::of([], Some("h"))).unwrap();
+    let config = load_in(&files, &Environment::from_pairs([], Some("h"))).unwrap();
     assert_eq!(config.log.level, LogLevel::Error);
     assert_eq!(config.cluster_name.as_deref(), Some("a"));
     assert_eq!(config.listeners.len(), 2);
     assert_eq!(config.storage.node_id.as_str(), "h");
-    let env = Environment::of(
+    let env = Environment::from_pairs(
         [
             ("TENURE_API_ADDR", "https://t:1"),
             ("VAULT_API_ADDR", "https://v:1"),
@@ -177,7 +180,7 @@ fn files_merge_and_the_environment_wins() {
     );
     assert_eq!(config.storage.node_id.as_str(), "n");
     assert_eq!(config.storage.path, Path::new("/p"));
-    let bad = Environment::of([("TENURE_API_ADDR", "nonsense")], Some("h"));
+    let bad = Environment::from_pairs([("TENURE_API_ADDR", "nonsense")], Some("h"));
     let error = load_in(&files, &bad).unwrap_err().to_string();
     assert!(
         error.starts_with("environment variable TENURE_API_ADDR: api_addr:"),
@@ -186,7 +189,7 @@ fn files_merge_and_the_environment_wins() {
 }
 
 #[test]
-fn bad_input_is_refused_with_key_and_line() {
+fn invalid_input_is_rejected_with_key_and_line() {
     let top = |extra: &str| format!("{PLAIN}{RAFT}{extra}\n");
     let listener =
         |extra: &str| format!("{RAFT}listener \"tcp\" {{\n tls_disable = true\n {extra}\n}}\n");
@@ -372,10 +375,7 @@ fn bad_input_is_refused_with_key_and_line() {
         ),
         (listener("tls_dissable = true"), "tls_dissable: unknown key"),
         (storage("node_id = \" a\""), "node_id"),
-        (
-            storage("cluster_addr = \"a:1\""),
-            "set it at the top level",
-        ),
+        (storage("cluster_addr = \"a:1\""), "set it at the top level"),
         (
             storage("performance { heartbeat_ms = 300 }"),
             "at least three times",
@@ -408,8 +408,8 @@ fn bad_input_is_refused_with_key_and_line() {
 }
 
 #[test]
-fn files_that_are_none() {
-    let env = Environment::of([], Some("h"));
+fn invalid_files_are_rejected() {
+    let env = Environment::from_pairs([], Some("h"));
     let error = |files: &[(&str, &str)]| load_in(files, &env).unwrap_err().to_string();
     assert!(error(&[("a.txt", "")]).contains("holds no .hcl or .json"));
     assert!(error(&[("a.json", "[]")]).contains("a.json:1:1: syntax error: expected a key"));
@@ -426,8 +426,8 @@ fn files_that_are_none() {
 }
 
 #[test]
-fn files_as_windows_saves_them() {
-    let env = Environment::of([], Some("h"));
+fn windows_encodings_are_handled() {
+    let env = Environment::from_pairs([], Some("h"));
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("tenure.conf");
     let load = |bytes: &[u8]| {
@@ -469,14 +469,14 @@ fn files_as_windows_saves_them() {
 }
 
 #[test]
-fn a_file_that_is_named_twice_is_read_once() {
+fn file_listed_twice_is_read_once() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.hcl");
     fs::write(&file, format!("{PLAIN}{RAFT}")).unwrap();
     let more = dir.path().join("more");
     fs::write(&more, "{\"cluster_name\": \"c\"}").unwrap();
     let paths = [dir.path().to_owned(), file, more];
-    let config = Config::load(&paths, &Environment::of([], Some("h"))).unwrap();
+    let config = Config::load(&paths, &Environment::from_pairs([], Some("h"))).unwrap();
     assert_eq!(config.listeners.len(), 1);
     assert_eq!(config.cluster_name.as_deref(), Some("c"));
 }
@@ -531,7 +531,7 @@ fn dev_is_loopback_and_leaves_nothing() {
 }
 
 #[test]
-fn data_in_memory_is_in_a_folder_that_goes() {
+fn inmem_storage_uses_temporary_directory() {
     let text = |stanza: &str| format!("listener \"tcp\" {{ tls_disable = true }}\n{stanza}");
     let config = load(&text("storage \"inmem\" {}")).unwrap();
     let path = config.storage.path.clone();
@@ -544,12 +544,12 @@ fn data_in_memory_is_in_a_folder_that_goes() {
     );
     drop(config);
     assert!(!path.exists());
-    let refused = load(&text("storage \"inmem\" { path = \"/data\" }")).unwrap_err();
-    assert!(refused.to_string().contains("unknown key"), "{refused}");
+    let error = load(&text("storage \"inmem\" { path = \"/data\" }")).unwrap_err();
+    assert!(error.to_string().contains("unknown key"), "{error}");
 }
 
 #[test]
-fn a_seal_stanza_and_where_its_secrets_are() {
+fn seal_secrets_are_read_from_each_source() {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, bytes: &[u8]| {
         let path = dir.path().join(name);
@@ -567,12 +567,12 @@ fn a_seal_stanza_and_where_its_secrets_are() {
             _ => panic!("unexpected seal type"),
         }
     };
-    let hex_of = hex::encode(key);
+    let key_hex = hex::encode(key);
     for source in [
         file("raw", &key),
-        file("hex", format!("{hex_of}\n").as_bytes()),
+        file("hex", format!("{key_hex}\n").as_bytes()),
         file("base64", b"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="),
-        hex_of.clone(),
+        key_hex.clone(),
     ] {
         assert_eq!(with(&source).current_key.key().unwrap().expose(), &key);
     }
@@ -582,14 +582,14 @@ fn a_seal_stanza_and_where_its_secrets_are() {
     let (id, previous) = short.previous.unwrap();
     assert!(id == "b" && previous.key().is_err());
     // Debug output must not include inline secrets.
-    let shown = format!(
+    let debug = format!(
         "{:?}",
         load(&format!(
-            "{FULL}seal \"static\" {{\n current_key_id = \"a\"\n current_key = \"{hex_of}\"\n}}\n"
+            "{FULL}seal \"static\" {{\n current_key_id = \"a\"\n current_key = \"{key_hex}\"\n}}\n"
         ))
         .unwrap()
     );
-    assert!(!shown.contains(&hex_of), "{shown}");
+    assert!(!debug.contains(&key_hex), "{debug}");
     let transit = "seal \"transit\" {\n address = \"https://bao:8200\"\n token = \"hvs.canary\"\n key_name = \
                    \"k\"\n mount_path = \"a/transit/\"\n disable_renewal = \"true\"\n tls_skip_verify = \"false\"\n}\n";
     let config = load(&format!("{FULL}{transit}")).unwrap();

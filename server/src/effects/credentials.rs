@@ -10,11 +10,12 @@ use std::{
 };
 
 use tenure_backends::{
-    EndedCredential, follow_up::Making, note::Note, postgres::PostgresAnswer, question::Answer,
+    CredentialRevocation, external_call::ExternalResult, follow_up::CreateCredential,
+    intent::IntentRecord, postgres::PostgresOutcome,
 };
 use tenure_core::{
     barrier::NameChain,
-    lease::credential::Made,
+    lease::credential::CreationOutcome,
     quota,
     random::Random,
     state::{ConnectionKey, Txn},
@@ -28,8 +29,8 @@ use zeroize::Zeroizing;
 
 pub use self::queue::start;
 use super::{
-    aws::Aws,
-    postgres::{ClusterId, Databases},
+    aws::AwsClient,
+    postgres::{ClusterId, DatabasePools},
 };
 use crate::{
     error::Error,
@@ -39,95 +40,98 @@ use crate::{
 };
 
 /// The interval at which idle connections and stale outages are dropped.
-const SWEEP_EVERY: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for one commit.
-const COMMIT_WAIT: Duration = Duration::from_secs(10);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// State shared by the tasks that create credentials, revoke them, or wait for their revocation.
 #[derive(Default)]
-pub struct Credentials {
+pub struct CredentialManager {
     /// Connections to databases.
-    pub databases: Databases,
+    pub databases: DatabasePools,
     /// The AWS client.
-    pub aws: Aws,
+    pub aws: AwsClient,
     /// Wakes the revocation worker.
     wake: Notify,
     /// Signals that a revocation succeeded or failed.
     progress: watch::Sender<()>,
     /// The connections whose last attempt failed to reach the external system.
-    away: Mutex<Aways>,
+    outages: Mutex<Outages>,
 }
 
-type Aways = BTreeMap<ConnectionKey, Away>;
+type Outages = BTreeMap<ConnectionKey, Outage>;
 
 /// The backoff state of an unreachable external system.
-struct Away {
+struct Outage {
     at: Instant,
     problem: String,
     /// The earliest time for the next attempt.
-    until: Instant,
-    wait: Duration,
+    retry_at: Instant,
+    backoff: Duration,
 }
 
 /// The result of creating a credential. It has no `Debug`, because it may hold secrets.
-pub enum MadeCredential {
+pub enum CreationResult {
     /// The credential was created. Holds any secrets that the external system generated, as a JSON
     /// object.
     Done(Option<Zeroizing<Vec<u8>>>),
     /// The external system rejected the request.
-    Refused(String),
+    Rejected(String),
     /// The external system did not respond.
     Unreachable(String),
 }
 
-impl Credentials {
+impl CredentialManager {
     /// Creates a credential, provided that `is_in_time` holds when the request is sent. Also
     /// returns whether the credential now exists.
-    pub async fn make(
+    pub async fn create(
         &self,
-        (making, lease, cluster): (&Making, &NameChain, Option<ClusterId>),
+        (spec, lease, cluster): (&CreateCredential, &NameChain, Option<ClusterId>),
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> (MadeCredential, Made) {
-        match making {
-            Making::Aws(making) => self.aws.make(making, is_in_time, deadline).await,
-            Making::Postgres(call) => {
-                let (answer, made) = self
+    ) -> (CreationResult, CreationOutcome) {
+        match spec {
+            CreateCredential::Aws(spec) => self.aws.create(spec, is_in_time, deadline).await,
+            CreateCredential::Postgres(call) => {
+                let (result, created) = self
                     .databases
                     .create(call, (lease, cluster), is_in_time, deadline)
                     .await;
-                let answer = match answer {
-                    PostgresAnswer::Done => MadeCredential::Done(None),
-                    PostgresAnswer::Refused(problem) => MadeCredential::Refused(problem),
-                    PostgresAnswer::Unreachable(problem) => MadeCredential::Unreachable(problem),
+                let result = match result {
+                    PostgresOutcome::Done => CreationResult::Done(None),
+                    PostgresOutcome::Refused(problem) => CreationResult::Rejected(problem),
+                    PostgresOutcome::Unreachable(problem) => CreationResult::Unreachable(problem),
                 };
-                (answer, made)
+                (result, created)
             }
         }
     }
 
     /// Revokes credentials of one connection. Returns one entry per credential: `None` if it was
     /// revoked, or else the error. Trailing credentials that were not processed have no entry.
-    async fn end(&self, ended: &[EndedCredential]) -> Result<Vec<Option<String>>, String> {
+    async fn revoke(
+        &self,
+        credentials: &[CredentialRevocation],
+    ) -> Result<Vec<Option<String>>, String> {
         let (mut servers, mut users, mut aws_users) = (Vec::new(), Vec::new(), Vec::new());
-        for credential in ended {
+        for credential in credentials {
             match credential {
-                EndedCredential::Postgres(server, user) => {
+                CredentialRevocation::Postgres(server, user) => {
                     servers.push(server);
                     users.push(user.clone());
                 }
-                EndedCredential::Aws(user) => aws_users.push(user.clone()),
+                CredentialRevocation::Aws(user) => aws_users.push(user.clone()),
             }
         }
         match servers.last() {
-            Some(server) => self.databases.end(server, &users).await,
-            None => self.aws.end(&aws_users).await,
+            Some(server) => self.databases.revoke(server, &users).await,
+            None => self.aws.revoke(&aws_users).await,
         }
     }
 
     /// Wakes the revocation worker. Apply calls this just before a newly queued revocation becomes
     /// readable.
-    pub fn ended(&self) {
+    pub fn notify_queued(&self) {
         self.wake.notify_one();
     }
 
@@ -137,39 +141,41 @@ impl Credentials {
     }
 
     /// Retries these connections immediately, because a caller is waiting for their revocations.
-    pub fn hurry(&self, connections: &[ConnectionKey]) {
+    pub fn retry_now(&self, connections: &[ConnectionKey]) {
         for connection in connections {
-            self.databases.try_again(connection);
-            if let Some(away) = self.away().get_mut(connection) {
-                away.until = Instant::now();
+            self.databases.retry_now(connection);
+            if let Some(outage) = self.outages().get_mut(connection) {
+                outage.retry_at = Instant::now();
             }
         }
         self.wake.notify_one();
     }
 
     /// Returns the error if one of these connections was found unreachable at or after `since`.
-    pub fn away_since(&self, connections: &[ConnectionKey], since: Instant) -> Option<String> {
-        let away = self.away();
-        let mut away = connections.iter().filter_map(|one| away.get(one));
-        let found = away.find(|away| away.at >= since);
-        found.map(|away| away.problem.clone())
+    pub fn outage_since(&self, connections: &[ConnectionKey], since: Instant) -> Option<String> {
+        let outages = self.outages();
+        let mut outages = connections
+            .iter()
+            .filter_map(|connection| outages.get(connection));
+        let found = outages.find(|outages| outages.at >= since);
+        found.map(|outages| outages.problem.clone())
     }
 
     /// Records an outage. The connection backs off exponentially, which frees its slot for others.
-    fn not_reached(&self, connection: ConnectionKey, problem: String) {
-        let (mut away, at) = (self.away(), Instant::now());
-        let most = Duration::from_millis(DATABASE_RETRY_MS_MAX);
-        let known = away
+    fn record_outage(&self, connection: ConnectionKey, problem: String) {
+        let (mut outages, at) = (self.outages(), Instant::now());
+        let max_backoff = Duration::from_millis(DATABASE_RETRY_MS_MAX);
+        let previous = outages
             .get(&connection)
-            .map(|known| (known.wait * 2).min(most));
-        let wait = known.unwrap_or(Duration::from_millis(DATABASE_RETRY_MS_MIN));
-        away.insert(
+            .map(|previous| (previous.backoff * 2).min(max_backoff));
+        let backoff = previous.unwrap_or(Duration::from_millis(DATABASE_RETRY_MS_MIN));
+        outages.insert(
             connection,
-            Away {
+            Outage {
                 at,
                 problem,
-                until: at + wait,
-                wait,
+                retry_at: at + backoff,
+                backoff,
             },
         );
     }
@@ -178,28 +184,28 @@ impl Credentials {
     fn sweep(&self) {
         self.databases.sweep();
         // A connection with pending revocations would have been retried by now.
-        self.away()
-            .retain(|_, away| away.until.elapsed() < SWEEP_EVERY);
+        self.outages()
+            .retain(|_, outage| outage.retry_at.elapsed() < SWEEP_INTERVAL);
     }
 
-    fn away(&self) -> MutexGuard<'_, Aways> {
-        self.away.lock().unwrap_or_else(PoisonError::into_inner)
+    fn outages(&self) -> MutexGuard<'_, Outages> {
+        self.outages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A function that plans a transaction from the current state.
-pub type Rule<'a> = &'a (dyn Fn(Context<'_>, &mut dyn Random) -> Result<Txn, Error> + Sync);
+pub type TxnPlanner<'a> = &'a (dyn Fn(Context<'_>, &mut dyn Random) -> Result<Txn, Error> + Sync);
 
 /// Commits the transaction that `rule` plans. Returns `false` if it was empty.
 ///
 /// # Errors
 /// The state cannot be read or written in time.
-pub async fn commit(state: &State, rule: Rule<'_>) -> Result<bool, Error> {
-    let bounds = state.ttl.load_full();
-    let committed = state.commit(Instant::now() + COMMIT_WAIT, |pinned, view, keys| {
-        let context = pinned.context(view, keys, &bounds, &(), None);
+pub async fn commit(state: &State, rule: TxnPlanner<'_>) -> Result<bool, Error> {
+    let ttl = state.ttl.load_full();
+    let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |pinned, view, keys| {
+        let context = pinned.context(view, keys, &ttl, &(), None);
         let mut txn = rule(context, &mut SystemRandom)?;
-        quota::settle(view, &mut txn, &mut SystemRandom)?;
+        quota::apply_tally(view, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });
     committed.await
@@ -209,7 +215,10 @@ pub async fn commit(state: &State, rule: Rule<'_>) -> Result<bool, Error> {
 ///
 /// # Errors
 /// The state cannot be written in time, or the mount no longer exists.
-pub async fn write_note(state: &State, note: &Note) -> Result<Answer, Error> {
-    commit(state, &|context, random| Ok(note.plan(context, random)?)).await?;
-    Ok(note.written())
+pub async fn write_intent_record(
+    state: &State,
+    intent: &IntentRecord,
+) -> Result<ExternalResult, Error> {
+    commit(state, &|context, random| Ok(intent.plan(context, random)?)).await?;
+    Ok(intent.committed_result())
 }

@@ -2,21 +2,23 @@
 
 use std::time::Duration;
 
-use tenure_backends::question::{Answer, HttpsRequest};
-pub use tenure_outbound::https::{Reach, Unanswered, authorities, is_outside, request};
+use tenure_backends::external_call::{ExternalResult, HttpsRequest};
+pub use tenure_outbound::https::{
+    EgressPolicy, SendError, is_allowed_address, request, root_store,
+};
 use tokio::time::Instant;
 
-use crate::limits::OUTSIDE_REQUEST_MS_MAX;
+use crate::limits::OUTBOUND_REQUEST_MS_MAX;
 
 /// Sends a request. Any HTTP response is a result, whatever its status.
-pub async fn send(asked: &HttpsRequest, deadline: Instant) -> Answer {
-    let left = deadline.saturating_duration_since(Instant::now());
-    let wait = left.min(Duration::from_millis(OUTSIDE_REQUEST_MS_MAX));
-    match request(asked, Reach::OUTSIDE, wait).await {
-        Ok((status, body)) => Answer::Https(status, body),
-        Err(Unanswered { problem, .. }) => {
+pub async fn send(https_request: &HttpsRequest, deadline: Instant) -> ExternalResult {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    let timeout = remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX));
+    match request(https_request, EgressPolicy::HTTPS_ONLY, timeout).await {
+        Ok((status, body)) => ExternalResult::Https(status, body),
+        Err(SendError { problem, .. }) => {
             tracing::warn!(problem, "request to an external system failed");
-            Answer::Unreachable
+            ExternalResult::Unreachable
         }
     }
 }

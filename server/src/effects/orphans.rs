@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tenure_backends::{
     connections, mounts_with_passwords,
-    postgres::{EndedUser, PostgresServer},
+    postgres::{PostgresServer, PostgresUserRevocation},
 };
 use tenure_core::{
     barrier::NameChain,
@@ -19,31 +19,33 @@ use tenure_core::{
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::credentials::Credentials;
+use super::credentials::CredentialManager;
 use crate::{
     error::Error,
-    limits::{CREDENTIALS_ENDED_AT_ONCE, ORPHANS_RETRY_MS_MAX, ORPHANS_RETRY_MS_MIN},
+    limits::{CREDENTIAL_REVOCATION_BATCH, ORPHANS_RETRY_MS_MAX, ORPHANS_RETRY_MS_MIN},
     state::State,
 };
 
 /// The timeout for one step.
-const STEP_WAIT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A database user's name, and the key of the lease that it was created for.
-pub(super) type Marked = (String, NameChain);
+pub(super) type MarkedUser = (String, NameChain);
 
 /// Spawns the search, which runs until it completes or `deactivated` is cancelled. A restore starts
 /// a new activation, and so a new search.
-pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
-    tokio::spawn(end.run_until_cancelled_owned(async move {
-        let search = Search { state, credentials };
-        let (mut done, mut wait) = (BTreeSet::new(), ORPHANS_RETRY_MS_MIN);
+pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
+    tokio::spawn(deactivated.run_until_cancelled_owned(async move {
+        let search = OrphanSearch { state, credentials };
+        let (mut done, mut backoff_ms) = (BTreeSet::new(), ORPHANS_RETRY_MS_MIN);
         loop {
-            match search.all(&mut done).await {
-                Ok(Found::Everything) => return,
+            match search.search_all(&mut done).await {
+                Ok(SearchOutcome::Complete) => return,
                 // An operator may resume expiration at any time, so poll without backoff.
-                Ok(Found::Held) => wait = ORPHANS_RETRY_MS_MIN,
-                Ok(Found::Something) => wait = (wait * 2).min(ORPHANS_RETRY_MS_MAX),
+                Ok(SearchOutcome::Held) => backoff_ms = ORPHANS_RETRY_MS_MIN,
+                Ok(SearchOutcome::Partial) => {
+                    backoff_ms = (backoff_ms * 2).min(ORPHANS_RETRY_MS_MAX)
+                }
                 Err(error) => {
                     tracing::debug!(
                         reason = error.reason,
@@ -51,58 +53,58 @@ pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken
                     );
                 }
             }
-            sleep(Duration::from_millis(wait)).await;
+            sleep(Duration::from_millis(backoff_ms)).await;
         }
     }));
 }
 
 /// The result of one search pass.
-enum Found {
+enum SearchOutcome {
     /// All connections have been searched.
-    Everything,
+    Complete,
     /// The search failed on some connections.
-    Something,
+    Partial,
     /// Expiration is held, so nothing is dropped yet.
     Held,
 }
 
-struct Search {
+struct OrphanSearch {
     state: State,
-    credentials: Arc<Credentials>,
+    credentials: Arc<CredentialManager>,
 }
 
-impl Search {
-    async fn all(&self, done: &mut BTreeSet<ConnectionKey>) -> Result<Found, Error> {
+impl OrphanSearch {
+    async fn search_all(&self, done: &mut BTreeSet<ConnectionKey>) -> Result<SearchOutcome, Error> {
         let (is_restored, is_held, mounts) = self
-            .look(|context| {
-                let is_restored = context.view.glance::<RestoreMarks>(&())?.is_some();
-                let is_held = context.view.glance::<ExpirationHolds>(&())?.is_some();
+            .read_state(|context| {
+                let is_restored = context.view.peek_row::<RestoreMarks>(&())?.is_some();
+                let is_held = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
                 Ok((is_restored, is_held, mounts_with_passwords(context)?))
             })
             .await?;
         match (is_restored, is_held) {
-            (false, _) => return Ok(Found::Everything),
-            (true, true) => return Ok(Found::Held),
+            (false, _) => return Ok(SearchOutcome::Complete),
+            (true, true) => return Ok(SearchOutcome::Held),
             (true, false) => {}
         }
-        let mut found = Found::Everything;
+        let mut outcome = SearchOutcome::Complete;
         for mount in mounts {
             let mut after = None;
             loop {
-                let page = self.look(|context| Ok(connections(context, mount, after)?));
+                let page = self.read_state(|context| Ok(connections(context, mount, after)?));
                 let (servers, next) = page.await?;
                 for server in servers {
                     if done.contains(&server.connection) {
                         continue;
                     }
-                    match self.at(&server).await {
+                    match self.drop_orphans(&server).await {
                         Ok(()) => drop(done.insert(server.connection)),
                         Err(problem) => {
                             tracing::warn!(
                                 problem,
                                 "failed to drop database users without a lease; some may remain"
                             );
-                            found = Found::Something;
+                            outcome = SearchOutcome::Partial;
                         }
                     }
                 }
@@ -112,17 +114,17 @@ impl Search {
                 after = next;
             }
         }
-        Ok(found)
+        Ok(outcome)
     }
 
     /// Drops the users that were created through this connection and have no lease.
-    async fn at(&self, server: &PostgresServer) -> Result<(), String> {
+    async fn drop_orphans(&self, server: &PostgresServer) -> Result<(), String> {
         let databases = &self.credentials.databases;
         let (mut after, mut problem) = (String::new(), None);
         loop {
-            let deadline = Instant::now() + STEP_WAIT;
+            let deadline = Instant::now() + STEP_TIMEOUT;
             let cluster = self.state.node.cluster_id();
-            let marked = databases.marked((server, cluster), &after, deadline);
+            let marked = databases.list_marked_users((server, cluster), &after, deadline);
             let marked = marked.await?;
             let Some((last, _)) = marked.last() else {
                 return problem.map_or(Ok(()), Err);
@@ -130,15 +132,15 @@ impl Search {
             after = last.clone();
             // A lease is committed before its user is created, so a new user is never mistaken for
             // an orphan.
-            let lost = self.look(|context| {
-                let mut lost = Vec::new();
+            let orphans = self.read_state(|context| {
+                let mut orphans = Vec::new();
                 // Another restore has happened in the meantime.
-                if context.view.glance::<ExpirationHolds>(&())?.is_some() {
-                    return Ok(lost);
+                if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
+                    return Ok(orphans);
                 }
                 for (name, lease) in marked {
                     if context.view.peek_revision::<Records>(&lease)?.is_none() {
-                        lost.push(EndedUser {
+                        orphans.push(PostgresUserRevocation {
                             // Its role is unknown, so it shares an owner with no other user.
                             source: name.clone(),
                             is_retry: false,
@@ -147,28 +149,28 @@ impl Search {
                         });
                     }
                 }
-                Ok(lost)
+                Ok(orphans)
             });
-            let lost = lost.await.map_err(|error| error.message)?;
-            for users in lost.chunks(CREDENTIALS_ENDED_AT_ONCE) {
-                let ended = databases.end(server, users).await?;
-                let gone = ended.iter().filter(|refused| refused.is_none()).count();
+            let orphans = orphans.await.map_err(|error| error.message)?;
+            for users in orphans.chunks(CREDENTIAL_REVOCATION_BATCH) {
+                let results = databases.revoke(server, users).await?;
+                let gone = results.iter().filter(|refused| refused.is_none()).count();
                 tracing::info!(gone, "dropped database users without a lease");
-                let late = (ended.len() < users.len())
+                let late = (results.len() < users.len())
                     .then(|| "timed out before all users were dropped".to_owned());
-                problem = ended.into_iter().flatten().next().or(late).or(problem);
+                problem = results.into_iter().flatten().next().or(late).or(problem);
             }
         }
     }
 
-    async fn look<T>(
+    async fn read_state<T>(
         &self,
         rule: impl FnOnce(Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let pinned = self.state.pin(true, Instant::now() + STEP_WAIT).await?;
+        let pinned = self.state.pin(true, Instant::now() + STEP_TIMEOUT).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
-        let bounds = self.state.ttl.load_full();
-        rule(pinned.context(&view, &keys, &bounds, &(), None))
+        let ttl = self.state.ttl.load_full();
+        rule(pinned.context(&view, &keys, &ttl, &(), None))
     }
 }

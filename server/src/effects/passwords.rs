@@ -13,12 +13,12 @@ use std::{
 
 use tenure_backends::{
     DuePasswords, begin_rotation, due_passwords, finish_rotation,
-    follow_up::{PasswordOf, Rotation, RotationOutcome},
+    follow_up::{PasswordOwner, Rotation, RotationOutcome},
     mounts_with_passwords,
-    postgres::{PostgresAnswer, PostgresCall, PostgresWork},
+    postgres::{PostgresCall, PostgresOperation, PostgresOutcome},
 };
 use tenure_core::{
-    lease::credential::Made,
+    lease::credential::CreationOutcome,
     state::{ConnectionKey, ExpirationHolds, Txn, View},
     types::limits::CREDENTIAL_ISSUE_MS_MAX,
 };
@@ -29,7 +29,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use super::credentials::{Credentials, Rule, commit};
+use super::credentials::{CredentialManager, TxnPlanner, commit};
 use crate::{
     error::Error,
     limits::{DATABASE_ISSUE_BEGIN_MS_MAX, DATABASE_STATEMENT_MS_MAX, PASSWORD_CONNECTIONS_MAX},
@@ -37,91 +37,91 @@ use crate::{
 };
 
 /// The interval between scans for passwords that are due.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause for this many times a scan's duration, so that scanning takes at most 5% of the time.
-const REST: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 /// The timeout for one step.
-const STEP_WAIT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time reserved for the commit that records an attempt's outcome.
-const NOTE_MS: u64 = 2_000;
+const FINAL_COMMIT_MS: u64 = 2_000;
 /// The initial backoff after a scheduled rotation fails. It doubles on each failure.
-const FAILED_WAIT_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// The maximum backoff.
-const FAILED_WAIT_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// Spawns the scheduled rotation loop, which runs until `deactivated` is cancelled.
-pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
-    tokio::spawn(end.run_until_cancelled_owned(async move {
-        let mut changer = Changer {
-            on: On { state, credentials },
+pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
+    tokio::spawn(deactivated.run_until_cancelled_owned(async move {
+        let mut rotator = PasswordRotator {
+            deps: RotationDeps { state, credentials },
             tasks: JoinSet::new(),
             busy: BTreeSet::new(),
-            waits: Waits::default(),
+            backoffs: RotationBackoffs::default(),
         };
         loop {
-            let began = Instant::now();
-            if let Err(error) = changer.look().await {
+            let started = Instant::now();
+            if let Err(error) = rotator.start_due().await {
                 tracing::debug!(
                     reason = error.reason,
                     "scan for due password rotations failed; retrying"
                 );
             }
-            sleep(LOOK_EVERY.max(began.elapsed() * REST)).await;
+            sleep(SCAN_INTERVAL.max(started.elapsed() * PAUSE_FACTOR)).await;
         }
     }));
 }
 
 #[derive(Clone)]
-struct On {
+struct RotationDeps {
     state: State,
-    credentials: Arc<Credentials>,
+    credentials: Arc<CredentialManager>,
 }
 
-struct Changer {
-    on: On,
+struct PasswordRotator {
+    deps: RotationDeps,
     /// One task per busy connection. Each returns its connection and its results, and is aborted
     /// when this is dropped.
-    tasks: JoinSet<(ConnectionKey, Vec<Tried>)>,
+    tasks: JoinSet<(ConnectionKey, Vec<RotationAttempt>)>,
     busy: BTreeSet<ConnectionKey>,
-    waits: Waits,
+    backoffs: RotationBackoffs,
 }
 
 /// A password that was due, and whether it was rotated.
-type Tried = (PasswordOf, bool);
+type RotationAttempt = (PasswordOwner, bool);
 
 /// The retry time and current backoff of each password whose rotation failed. Backing off frees its
 /// slot for others.
 #[derive(Default)]
-struct Waits(BTreeMap<PasswordOf, (Instant, Duration)>);
+struct RotationBackoffs(BTreeMap<PasswordOwner, (Instant, Duration)>);
 
-impl Waits {
-    fn note(&mut self, tried: Vec<Tried>, now: Instant) {
-        for (of, is_changed) in tried {
-            let known = self.0.remove(&of);
+impl RotationBackoffs {
+    fn record(&mut self, attempts: Vec<RotationAttempt>, now: Instant) {
+        for (target, is_changed) in attempts {
+            let previous = self.0.remove(&target);
             if !is_changed {
-                let wait =
-                    known.map_or(FAILED_WAIT_MIN, |(_, wait)| (wait * 2).min(FAILED_WAIT_MAX));
-                self.0.insert(of, (now + wait, wait));
+                let backoff =
+                    previous.map_or(BACKOFF_MIN, |(_, backoff)| (backoff * 2).min(BACKOFF_MAX));
+                self.0.insert(target, (now + backoff, backoff));
             }
         }
         // A password that is still due would have been retried by now.
         self.0
-            .retain(|_, (until, _)| now < *until + 10 * FAILED_WAIT_MAX);
+            .retain(|_, (until, _)| now < *until + 10 * BACKOFF_MAX);
     }
 
-    fn is_over(&self, of: &PasswordOf, now: Instant) -> bool {
-        self.0.get(of).is_none_or(|(until, _)| *until <= now)
+    fn can_retry(&self, target: &PasswordOwner, now: Instant) -> bool {
+        self.0.get(target).is_none_or(|(until, _)| *until <= now)
     }
 }
 
-impl Changer {
+impl PasswordRotator {
     /// Starts a task for each connection that has passwords due.
-    async fn look(&mut self) -> Result<(), Error> {
-        while let Some(ended) = self.tasks.try_join_next() {
-            match ended {
-                Ok((connection, tried)) => {
+    async fn start_due(&mut self) -> Result<(), Error> {
+        while let Some(joined) = self.tasks.try_join_next() {
+            match joined {
+                Ok((connection, attempts)) => {
                     self.busy.remove(&connection);
-                    self.waits.note(tried, Instant::now());
+                    self.backoffs.record(attempts, Instant::now());
                 }
                 // The failed task's connection is unknown, so stop them all.
                 Err(_) => {
@@ -132,8 +132,8 @@ impl Changer {
         }
         // After a restore, another cluster may be using these passwords. Do not rotate them until
         // an operator resumes expiration.
-        let mounts = self.on.look(|context| {
-            let is_held = context.view.glance::<ExpirationHolds>(&())?.is_some();
+        let mounts = self.deps.read_state(|context| {
+            let is_held = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
             match is_held {
                 true => Ok(Vec::new()),
                 false => Ok(mounts_with_passwords(context)?),
@@ -143,17 +143,18 @@ impl Changer {
             let mut after = None;
             loop {
                 let page = self
-                    .on
-                    .look(|context| Ok(due_passwords(context, mount, after)?));
+                    .deps
+                    .read_state(|context| Ok(due_passwords(context, mount, after)?));
                 let (due, next) = page.await?;
                 for mut due in due {
                     let (connection, now) = (due.server.connection, Instant::now());
-                    due.of.retain(|of| self.waits.is_over(of, now));
-                    if due.of.is_empty() {
+                    due.owners
+                        .retain(|target| self.backoffs.can_retry(target, now));
+                    if due.owners.is_empty() {
                         continue;
                     }
                     if self.busy.len() < PASSWORD_CONNECTIONS_MAX && self.busy.insert(connection) {
-                        self.tasks.spawn(self.on.clone().change_all(due));
+                        self.tasks.spawn(self.deps.clone().rotate_all(due));
                     }
                 }
                 if next.is_none() {
@@ -166,34 +167,38 @@ impl Changer {
     }
 }
 
-impl On {
-    async fn look<T>(
+impl RotationDeps {
+    async fn read_state<T>(
         &self,
         rule: impl FnOnce(tenure_core::token::Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let pinned = self.state.pin(false, Instant::now() + STEP_WAIT).await?;
+        let pinned = self.state.pin(false, Instant::now() + STEP_TIMEOUT).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
-        let bounds = self.state.ttl.load_full();
-        rule(pinned.context(&view, &keys, &bounds, &(), None))
+        let ttl = self.state.ttl.load_full();
+        rule(pinned.context(&view, &keys, &ttl, &(), None))
     }
 
     /// Rotates a connection's due passwords in sequence. No rotation starts unless a login to the
     /// database succeeds.
-    async fn change_all(self, due: DuePasswords) -> (ConnectionKey, Vec<Tried>) {
+    async fn rotate_all(self, due: DuePasswords) -> (ConnectionKey, Vec<RotationAttempt>) {
         let connection = due.server.connection;
         let call = PostgresCall {
             server: due.server,
-            work: PostgresWork::LogIn,
+            work: PostgresOperation::LogIn,
         };
         let databases = &self.credentials.databases;
-        let mut tried: Vec<Tried> = due.of.into_iter().map(|of| (of, false)).collect();
-        for (of, is_changed) in &mut tried {
-            let reached = databases.call(&call, Instant::now() + STEP_WAIT).await;
-            if reached != PostgresAnswer::Done {
+        let mut attempts: Vec<RotationAttempt> = due
+            .owners
+            .into_iter()
+            .map(|target| (target, false))
+            .collect();
+        for (target, is_changed) in &mut attempts {
+            let reached = databases.call(&call, Instant::now() + STEP_TIMEOUT).await;
+            if reached != PostgresOutcome::Done {
                 break;
             }
-            let changed = self.change_due(of).await;
+            let changed = self.rotate_due(target).await;
             *is_changed = changed.is_ok();
             if let Err(error) = changed {
                 tracing::warn!(
@@ -203,15 +208,15 @@ impl On {
                 );
             }
         }
-        (connection, tried)
+        (connection, attempts)
     }
 
-    async fn change_due(&self, of: &PasswordOf) -> Result<(), Error> {
+    async fn rotate_due(&self, target: &PasswordOwner) -> Result<(), Error> {
         let begun = Mutex::new(None);
         let take = || begun.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let begin: Rule<'_> = &|context, random| {
+        let begin: TxnPlanner<'_> = &|context, random| {
             drop(take());
-            let Some((txn, rotation)) = begin_rotation(context, of, random)? else {
+            let Some((txn, rotation)) = begin_rotation(context, target, random)? else {
                 return Ok(Txn::default());
             };
             *begun.lock().unwrap_or_else(PoisonError::into_inner) = Some(rotation);
@@ -219,7 +224,7 @@ impl On {
         };
         commit(&self.state, begin).await?;
         match take() {
-            Some(rotation) => change(&self.state, &self.credentials, &rotation).await,
+            Some(rotation) => rotate(&self.state, &self.credentials, &rotation).await,
             None => Ok(()),
         }
     }
@@ -229,56 +234,58 @@ impl On {
 ///
 /// # Errors
 /// The new password is not in effect, or the outcome is unknown.
-pub async fn change(
+pub async fn rotate(
     state: &State,
-    credentials: &Credentials,
+    credentials: &CredentialManager,
     rotation: &Rotation,
 ) -> Result<(), Error> {
     let (node, databases) = (&state.node, &credentials.databases);
-    let latest = rotation.began.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
+    let latest = rotation.started_at.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
     // If this node stops being active, the next active node can resume the rotation.
     let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
     // The attempt, including the verification logins, must finish before another attempt may start.
-    let end = (rotation.began.get()).saturating_add(CREDENTIAL_ISSUE_MS_MAX - NOTE_MS);
-    let end = Instant::now() + Duration::from_millis(end.saturating_sub(node.cluster_time_ms()));
+    let attempt_end =
+        (rotation.started_at.get()).saturating_add(CREDENTIAL_ISSUE_MS_MAX - FINAL_COMMIT_MS);
+    let attempt_end =
+        Instant::now() + Duration::from_millis(attempt_end.saturating_sub(node.cluster_time_ms()));
     let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-    let (answer, made) = databases
+    let (result, applied) = databases
         .rotate(&rotation.call, &is_in_time, deadline)
         .await;
-    let outcome = match (&rotation.proofs, made) {
-        (_, Made::No) => RotationOutcome::Untouched,
-        (_, Made::Maybe) => RotationOutcome::Pending,
-        (None, Made::Yes) if answer == PostgresAnswer::Done => RotationOutcome::Changed,
-        (None, Made::Yes) => RotationOutcome::Untouched,
-        (Some(proofs), Made::Yes) => {
-            let next = databases.admits(&proofs.next, end).await;
-            let old = databases.admits(&proofs.old, end).await;
+    let outcome = match (&rotation.probes, applied) {
+        (_, CreationOutcome::NotCreated) => RotationOutcome::Untouched,
+        (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
+        (None, CreationOutcome::Finished) if result == PostgresOutcome::Done => {
+            RotationOutcome::Changed
+        }
+        (None, CreationOutcome::Finished) => RotationOutcome::Untouched,
+        (Some(proofs), CreationOutcome::Finished) => {
+            let next = databases.accepts_password(&proofs.next, attempt_end).await;
+            let old = databases.accepts_password(&proofs.old, attempt_end).await;
             let is_set =
-                answer == PostgresAnswer::Done && rotation.call.work != PostgresWork::LogIn;
-            proven(is_set, old, next)
+                result == PostgresOutcome::Done && rotation.call.work != PostgresOperation::LogIn;
+            verified_outcome(is_set, old, next)
         }
     };
-    let is_noted = AtomicBool::new(false);
-    let finish: Rule<'_> = &|context, random| {
-        let attempt = (&rotation.of, rotation.began);
-        let noted = finish_rotation(context, attempt, outcome, random)?;
-        let is_changed = outcome == RotationOutcome::Changed && noted.is_some();
-        is_noted.store(noted.is_some(), Ordering::Relaxed);
-        let mut txn = noted.unwrap_or_default();
+    let is_recorded = AtomicBool::new(false);
+    let finish: TxnPlanner<'_> = &|context, random| {
+        let attempt = (&rotation.owner, rotation.started_at);
+        let recorded = finish_rotation(context, attempt, outcome, random)?;
+        let is_changed = outcome == RotationOutcome::Changed && recorded.is_some();
+        is_recorded.store(recorded.is_some(), Ordering::Relaxed);
+        let mut txn = recorded.unwrap_or_default();
         match &rotation.request {
             Some(request) if is_changed => {
-                let answer = request.answer.clone();
-                request.finish(context.view, &mut txn, answer, context.now, random)?;
+                let result = request.response.clone();
+                request.finish(context.view, &mut txn, result, context.now, random)?;
             }
-            Some(request) => request.forget(context.view, &mut txn)?,
+            Some(request) => request.abandon(context.view, &mut txn)?,
             None => {}
         }
         Ok(txn)
     };
-    commit(state, finish)
-        .await
-        .map_err(Error::behind_a_commit)?;
-    if !is_noted.load(Ordering::Relaxed) {
+    commit(state, finish).await.map_err(Error::after_commit)?;
+    if !is_recorded.load(Ordering::Relaxed) {
         return Err(Error::new(
             Code::FailedPrecondition,
             "ROTATION_PENDING",
@@ -286,7 +293,7 @@ pub async fn change(
              effect; try again later",
         ));
     }
-    let refused = |problem: &str| {
+    let rejected = |problem: &str| {
         let message = format!("the external system rejected the request: {problem}");
         Err(Error::new(
             Code::FailedPrecondition,
@@ -294,12 +301,12 @@ pub async fn change(
             message,
         ))
     };
-    match answer {
+    match result {
         _ if outcome == RotationOutcome::Changed => Ok(()),
-        PostgresAnswer::Done if rotation.call.work == PostgresWork::LogIn => Ok(()),
-        PostgresAnswer::Done => refused("failed to log in with the new password"),
-        PostgresAnswer::Refused(problem) => refused(&problem),
-        PostgresAnswer::Unreachable(problem) => {
+        PostgresOutcome::Done if rotation.call.work == PostgresOperation::LogIn => Ok(()),
+        PostgresOutcome::Done => rejected("failed to log in with the new password"),
+        PostgresOutcome::Refused(problem) => rejected(&problem),
+        PostgresOutcome::Unreachable(problem) => {
             let message = format!("failed to reach the external system: {problem}");
             Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
         }
@@ -308,14 +315,14 @@ pub async fn change(
 
 /// Determines which password is in effect, from whether the old and the new one can log in, and
 /// whether this attempt set the new one. A server that requires no password accepts both.
-fn proven(is_set: bool, old: Option<bool>, next: Option<bool>) -> RotationOutcome {
+fn verified_outcome(is_set: bool, old: Option<bool>, next: Option<bool>) -> RotationOutcome {
     match (old, next) {
         (_, Some(true)) if is_set => RotationOutcome::Changed,
         // A connection pooler may use its own password list, and a replica may lag.
-        _ if is_set => RotationOutcome::Unproven,
+        _ if is_set => RotationOutcome::Unverified,
         (Some(false), Some(true)) => RotationOutcome::Changed,
         (Some(true), Some(false)) => RotationOutcome::Unchanged,
-        _ => RotationOutcome::Doubtful,
+        _ => RotationOutcome::Unknown,
     }
 }
 
@@ -327,43 +334,45 @@ mod tests {
 
     /// The backoff doubles on each failure, up to one minute.
     #[test]
-    fn what_fails_leaves_its_place_to_others() {
+    fn failed_rotation_backs_off_exponentially() {
         let random: &mut dyn Random = &mut crate::random::SystemRandom;
         let mount = MountId::issue(random);
-        let of = |name: &str| PasswordOf {
+        let target = |name: &str| PasswordOwner {
             mount,
             is_root: false,
             name: name.to_owned(),
         };
-        let (mut waits, mut now) = (Waits::default(), Instant::now());
-        for wait in [1, 2, 4, 8, 16, 32, 60, 60] {
-            waits.note(vec![(of("a"), false), (of("b"), true)], now);
-            assert!(waits.is_over(&of("b"), now) && !waits.is_over(&of("a"), now));
-            now += Duration::from_secs(wait);
-            assert!(waits.is_over(&of("a"), now), "{wait}");
+        let (mut backoffs, mut now) = (RotationBackoffs::default(), Instant::now());
+        for backoff in [1, 2, 4, 8, 16, 32, 60, 60] {
+            backoffs.record(vec![(target("a"), false), (target("b"), true)], now);
+            assert!(
+                backoffs.can_retry(&target("b"), now) && !backoffs.can_retry(&target("a"), now)
+            );
+            now += Duration::from_secs(backoff);
+            assert!(backoffs.can_retry(&target("a"), now), "{backoff}");
         }
-        waits.note(vec![(of("a"), true)], now);
-        assert!(waits.is_over(&of("a"), now) && waits.0.is_empty());
+        backoffs.record(vec![(target("a"), true)], now);
+        assert!(backoffs.can_retry(&target("a"), now) && backoffs.0.is_empty());
     }
 
     /// A password that the server has set is kept even if only the old one can log in.
     #[test]
-    fn no_password_is_given_up_before_another_is_proven() {
+    fn no_password_is_discarded_until_the_other_is_verified() {
         let (yes, no) = (Some(true), Some(false));
-        for (is_set, old, next, wanted) in [
+        for (is_set, old, next, expected) in [
             (true, no, yes, RotationOutcome::Changed),
-            (true, yes, no, RotationOutcome::Unproven),
-            (true, no, None, RotationOutcome::Unproven),
-            (true, no, no, RotationOutcome::Unproven),
+            (true, yes, no, RotationOutcome::Unverified),
+            (true, no, None, RotationOutcome::Unverified),
+            (true, no, no, RotationOutcome::Unverified),
             (true, yes, yes, RotationOutcome::Changed),
             (false, yes, no, RotationOutcome::Unchanged),
-            (false, yes, yes, RotationOutcome::Doubtful),
+            (false, yes, yes, RotationOutcome::Unknown),
             (false, no, yes, RotationOutcome::Changed),
-            (false, yes, None, RotationOutcome::Doubtful),
+            (false, yes, None, RotationOutcome::Unknown),
         ] {
             assert_eq!(
-                proven(is_set, old, next),
-                wanted,
+                verified_outcome(is_set, old, next),
+                expected,
                 "{is_set} {old:?} {next:?}"
             );
         }

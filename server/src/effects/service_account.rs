@@ -3,19 +3,19 @@
 
 use std::path::Path;
 
-use tenure_backends::question::ServiceAccount;
+use tenure_backends::external_call::ServiceAccount;
 use tokio::fs::read_to_string;
 
 /// Where Kubernetes mounts the service account.
-const FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Returns this pod's service account, or `None` if it has none or the node is not in a pod.
 pub async fn read() -> Option<ServiceAccount> {
-    let folder = Path::new(FOLDER);
-    let token = read_to_string(folder.join("token")).await.ok()?;
-    let authorities = read_to_string(folder.join("ca.crt")).await;
+    let dir = Path::new(SERVICE_ACCOUNT_DIR);
+    let token = read_to_string(dir.join("token")).await.ok()?;
+    let authorities = read_to_string(dir.join("ca.crt")).await;
     Some(ServiceAccount {
         token: token.trim().to_owned().into(),
-        authorities: authorities.unwrap_or_default(),
+        ca_certificates: authorities.unwrap_or_default(),
     })
 }

@@ -7,8 +7,8 @@
 //! leases. Each step is an ordinary transaction that depends on the records it read, so a deposed
 //! leader changes nothing and a renewed lease is left alone.
 
-mod aside;
-mod rounds;
+mod retry_queue;
+mod scheduler;
 mod steps;
 
 use std::{sync::Arc, time::Duration};
@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    rounds::{Done, Kind, Rounds},
-    steps::{Step, is_answer},
+    scheduler::{JobKind, JobProgress, Scheduler},
+    steps::{Step, is_idempotency_record},
 };
 use crate::{
     error::Error,
@@ -38,9 +38,9 @@ use crate::{
 /// The longest sleep. It is short because cluster time can jump forward.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
 /// The delay after a failed step.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The timeout for one step.
-const STEP_WAIT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long cleanup can make no progress before a problem is reported.
 const STUCK_AFTER: Duration = Duration::from_millis(CLEANUP_STUCK_MS);
 
@@ -58,7 +58,7 @@ pub struct Expiration {
     /// The replicated state to clean up.
     pub state: State,
     /// Signals newly applied expiry times and cleanup tasks.
-    pub due: Arc<ExpirationWakeup>,
+    pub wakeup: Arc<ExpirationWakeup>,
     /// Expiration metrics.
     pub metrics: ExpirationMetrics,
     /// Where the manager reports health problems.
@@ -66,32 +66,32 @@ pub struct Expiration {
 }
 
 /// Spawns the manager, which runs until `deactivated` is cancelled.
-pub fn start(on: Expiration, end: CancellationToken) {
-    tokio::spawn(end.run_until_cancelled_owned(async move {
+pub fn start(deps: Expiration, deactivated: CancellationToken) {
+    tokio::spawn(deactivated.run_until_cancelled_owned(async move {
         let mut manager = Manager {
-            on: &on,
-            rounds: Rounds::default(),
-            progress: Instant::now(),
+            deps: &deps,
+            scheduler: Scheduler::default(),
+            last_progress: Instant::now(),
         };
         loop {
-            let began = Instant::now();
+            let started = Instant::now();
             match manager.step().await {
-                Ok(Outcome::Progress(kind)) => {
-                    manager.goes_on();
-                    if manager.rounds.paces(kind) {
-                        pace::rest(began.elapsed()).await;
+                Ok(StepOutcome::Progress(kind)) => {
+                    manager.record_progress();
+                    if manager.scheduler.paces(kind) {
+                        pace::pause(started.elapsed()).await;
                     }
                 }
-                Ok(Outcome::Refused(reason)) => manager.stands_still(reason),
-                Ok(Outcome::Idle(sleep)) => {
-                    manager.goes_on();
-                    manager.is_idle();
-                    on.due.wait(sleep.until, sleep.at_most).await;
+                Ok(StepOutcome::Rejected(reason)) => manager.report_if_stuck(reason),
+                Ok(StepOutcome::Idle(sleep)) => {
+                    manager.record_progress();
+                    manager.on_idle();
+                    deps.wakeup.wait(sleep.until, sleep.timeout).await;
                 }
                 Err(error) => {
                     tracing::debug!(reason = error.reason, "cleanup step failed; retrying");
-                    manager.stands_still(error.reason);
-                    sleep(AGAIN_AFTER).await;
+                    manager.report_if_stuck(error.reason);
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -107,7 +107,7 @@ pub fn start(on: Expiration, end: CancellationToken) {
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub fn hold_of(state: &StateView) -> Result<Option<UnixMillis>, Error> {
+pub fn expiration_hold(state: &StateView) -> Result<Option<UnixMillis>, Error> {
     // Only a restore writes a hold.
     match state.0.restores() {
         0 => Ok(None),
@@ -116,55 +116,57 @@ pub fn hold_of(state: &StateView) -> Result<Option<UnixMillis>, Error> {
 }
 
 struct Manager<'a> {
-    on: &'a Expiration,
-    rounds: Rounds,
+    deps: &'a Expiration,
+    scheduler: Scheduler,
     /// When the manager last committed a step or was idle.
-    progress: Instant,
+    last_progress: Instant,
 }
 
 /// The result of one step.
-enum Outcome {
+enum StepOutcome {
     /// A step of this job was committed.
-    Progress(Kind),
+    Progress(JobKind),
     /// The step was rejected for this reason. A smaller step or another job runs next.
-    Refused(&'static str),
+    Rejected(&'static str),
     /// No job has work.
-    Idle(Sleep),
+    Idle(IdleWait),
 }
 
 /// How long an idle manager sleeps.
-struct Sleep {
+struct IdleWait {
     /// A newly written row that is due before this time ends the sleep early.
     until: UnixMillis,
-    at_most: Duration,
+    timeout: Duration,
 }
 
 impl Manager<'_> {
     /// Runs one bounded step of the next job that has work, or returns how long to sleep.
-    async fn step(&mut self) -> Result<Outcome, Error> {
-        let deadline = Instant::now() + STEP_WAIT;
-        self.rounds.try_again();
+    async fn step(&mut self) -> Result<StepOutcome, Error> {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        self.scheduler.retry_deferred();
         // Take the wakeup before pinning the state, and rewind the cursors even if this step fails.
-        let told = self.on.due.take();
-        if let Some((earliest, _)) = told {
-            self.rounds.due.rewind(earliest);
-            self.rounds.answers.rewind(earliest);
+        let wakeup = self.deps.wakeup.take();
+        if let Some((earliest, _)) = wakeup {
+            self.scheduler.due.rewind(earliest);
+            self.scheduler.responses.rewind(earliest);
         }
-        let pinned = self.on.state.pin(false, deadline).await?;
-        self.on.due.pinned(told, pinned.state.revision());
-        let held = hold_of(&pinned.state)?.is_some();
-        self.tell_hold(held);
+        let pinned = self.deps.state.pin(false, deadline).await?;
+        self.deps
+            .wakeup
+            .confirm_pinned(wakeup, pinned.state.revision());
+        let held = expiration_hold(&pinned.state)?.is_some();
+        self.report_hold(held);
         // Fetch the keys after pinning, so that they can decrypt everything in the pinned state.
-        let keys = self.on.state.keys.get().ok_or_else(Error::sealed)?;
-        for kind in self.rounds.order() {
-            if !self.rounds.has_turns(kind, held) {
+        let keys = self.deps.state.keys.get().ok_or_else(Error::sealed)?;
+        for kind in self.scheduler.order() {
+            if !self.scheduler.can_run(kind, held) {
                 continue;
             }
-            let rows = self.rounds.rows_max(kind);
+            let rows = self.scheduler.rows_max(kind);
             match self.plan(kind, rows, &keys, &pinned) {
                 Ok(None) => {}
                 Ok(Some(step)) => {
-                    self.rounds.pass(kind);
+                    self.scheduler.advance_past(kind);
                     return self
                         .commit(kind, rows, step, (&*keys, &pinned), deadline)
                         .await;
@@ -172,74 +174,83 @@ impl Manager<'_> {
                 Err(error) => {
                     // An unreadable record must block neither the other jobs nor the rest of this
                     // one.
-                    self.rounds.pass(kind);
-                    self.refused(kind, rows, error.reason, &keys, &pinned);
-                    return Ok(Outcome::Refused(error.reason));
+                    self.scheduler.advance_past(kind);
+                    self.shrink_or_defer(kind, rows, error.reason, &keys, &pinned);
+                    return Ok(StepOutcome::Rejected(error.reason));
                 }
             }
         }
         let view = View::new(&pinned.state, &keys.barrier);
-        Ok(Outcome::Idle(idle(&self.rounds, held, &view, pinned.now)?))
+        Ok(StepOutcome::Idle(idle_wait(
+            &self.scheduler,
+            held,
+            &view,
+            pinned.now,
+        )?))
     }
 
     /// Commits a step that covers at most `rows` rows. If the step is too large, the next one
     /// covers half as many.
     async fn commit(
         &mut self,
-        kind: Kind,
+        kind: JobKind,
         rows: usize,
-        Step { reads, txn, done }: Step,
+        Step {
+            reads,
+            txn,
+            progress: done,
+        }: Step,
         (keys, pinned): (&Unsealed, &Pinned),
         deadline: Instant,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<StepOutcome, Error> {
         let mut bytes = 0;
         if !txn.is_empty() {
             let txn = transaction(reads, txn, &keys.barrier)?;
             bytes = txn.size_bytes();
-            if bytes > CLEANUP_STEP_BYTES_MAX && self.rounds.shrink(kind, rows) {
-                return Ok(Outcome::Refused(TOO_LARGE));
+            if bytes > CLEANUP_STEP_BYTES_MAX && self.scheduler.shrink(kind, rows) {
+                return Ok(StepOutcome::Rejected(TOO_LARGE));
             }
-            match self.on.state.node.submit(txn, deadline).await {
+            match self.deps.state.node.submit(txn, deadline).await {
                 Ok(_) => {}
                 // The next step sees the conflicting write. A smaller step is less likely to
                 // conflict.
                 Err(SubmitError::Conflict) => {
-                    self.rounds.shrink(kind, rows);
-                    return Ok(Outcome::Refused("CONFLICT"));
+                    self.scheduler.shrink(kind, rows);
+                    return Ok(StepOutcome::Rejected("CONFLICT"));
                 }
                 Err(SubmitError::TooLarge { .. }) => {
-                    self.refused(kind, rows, TOO_LARGE, keys, pinned);
-                    return Ok(Outcome::Refused(TOO_LARGE));
+                    self.shrink_or_defer(kind, rows, TOO_LARGE, keys, pinned);
+                    return Ok(StepOutcome::Rejected(TOO_LARGE));
                 }
                 Err(error) => return Err(error.into()),
             }
         }
         if bytes <= CLEANUP_STEP_BYTES_MAX / 2 {
-            self.rounds.grow(kind, rows);
+            self.scheduler.grow(kind, rows);
         }
-        self.tell(&done);
-        self.rounds.settle(done);
-        Ok(Outcome::Progress(kind))
+        self.record_lag(&done);
+        self.scheduler.record(done);
+        Ok(StepOutcome::Progress(kind))
     }
 
     /// Halves the job's batch size after a failed step. If the step covered only one row, moves
     /// that row to the retry queue.
-    fn refused(
+    fn shrink_or_defer(
         &mut self,
-        kind: Kind,
+        kind: JobKind,
         rows: usize,
         reason: &'static str,
         keys: &Unsealed,
         pinned: &Pinned,
     ) {
-        if self.rounds.shrink(kind, rows) {
+        if self.scheduler.shrink(kind, rows) {
             return;
         }
-        let (row, at) = self.first_of(kind, keys, pinned).unwrap_or_default();
-        self.rounds.aside.put(kind, row, at);
-        let count = self.rounds.aside.len();
-        self.on.metrics.set_aside(count);
-        self.on.problems.set(
+        let (row, at) = self.first_row(kind, keys, pinned).unwrap_or_default();
+        self.scheduler.retry_queue.defer(kind, row, at);
+        let count = self.scheduler.retry_queue.len();
+        self.deps.metrics.set_retry_queue_len(count);
+        self.deps.problems.set(
             SET_ASIDE,
             format!(
                 "Failed to clean up {count} expired or revoked items ({reason}, {kind:?}). \
@@ -249,22 +260,22 @@ impl Manager<'_> {
     }
 
     /// Records how long after its expiry time each row was deleted.
-    fn tell(&self, done: &Done) {
-        let (Done::Expired(rows) | Done::Answered(rows)) = done else {
+    fn record_lag(&self, done: &JobProgress) {
+        let (JobProgress::Expired(rows) | JobProgress::ExpiredResponses(rows)) = done else {
             return;
         };
-        let all = matches!(done, Done::Expired(_));
-        let now = self.on.state.node.cluster_time_ms();
+        let includes_all_kinds = matches!(done, JobProgress::Expired(_));
+        let now = self.deps.state.node.cluster_time_ms();
         for row in rows {
-            if all || is_answer(row) {
+            if includes_all_kinds || is_idempotency_record(row) {
                 let late = Duration::from_millis(now.saturating_sub(row.at.get()));
-                self.on.metrics.cleared(&row.kind, late);
+                self.deps.metrics.record_deletion(&row.kind, late);
             }
         }
     }
 
-    fn tell_hold(&self, held: bool) {
-        let problems = &self.on.problems;
+    fn report_hold(&self, held: bool) {
+        let problems = &self.deps.problems;
         match held {
             false => problems.clear(HELD),
             true => problems.set(
@@ -275,28 +286,28 @@ impl Manager<'_> {
         }
     }
 
-    fn goes_on(&mut self) {
-        self.progress = Instant::now();
-        self.on.problems.clear(STUCK);
+    fn record_progress(&mut self) {
+        self.last_progress = Instant::now();
+        self.deps.problems.clear(STUCK);
     }
 
-    fn stands_still(&self, reason: &'static str) {
-        let since = self.progress.elapsed();
+    fn report_if_stuck(&self, reason: &'static str) {
+        let since = self.last_progress.elapsed();
         if since >= STUCK_AFTER {
-            let text = format!(
+            let message = format!(
                 "Cleanup has pending work but has made no progress for {} s ({reason}). \
                  Expired and revoked records remain invalid, but still use storage.",
                 since.as_secs()
             );
-            self.on.problems.set(STUCK, text);
+            self.deps.problems.set(STUCK, message);
         }
     }
 
     /// Clears the retry problem if the retry queue is empty. Called when no job has work.
-    fn is_idle(&mut self) {
-        if self.rounds.aside.is_settled() {
-            self.on.metrics.set_aside(0);
-            self.on.problems.clear(SET_ASIDE);
+    fn on_idle(&mut self) {
+        if self.scheduler.retry_queue.reset_if_empty() {
+            self.deps.metrics.set_retry_queue_len(0);
+            self.deps.problems.clear(SET_ASIDE);
         }
     }
 }
@@ -304,32 +315,37 @@ impl Manager<'_> {
 impl Drop for Manager<'_> {
     /// Clears this node's problems and retry gauge, because the next active node takes over.
     fn drop(&mut self) {
-        self.on.metrics.set_aside(0);
+        self.deps.metrics.set_retry_queue_len(0);
         for problem in [STUCK, SET_ASIDE, HELD] {
-            self.on.problems.clear(problem);
+            self.deps.problems.clear(problem);
         }
     }
 }
 
 /// Returns how long to sleep. Due rows do not wake the manager while the expiry job cannot run,
 /// either because it is held or because the whole job is in the retry queue.
-fn idle(rounds: &Rounds, held: bool, view: &View<'_>, now: UnixMillis) -> Result<Sleep, ReadError> {
-    if !rounds.has_turns(Kind::Expiry, held) {
-        return Ok(Sleep {
+fn idle_wait(
+    scheduler: &Scheduler,
+    held: bool,
+    view: &View<'_>,
+    now: UnixMillis,
+) -> Result<IdleWait, ReadError> {
+    if !scheduler.can_run(JobKind::Expiry, held) {
+        return Ok(IdleWait {
             until: UnixMillis::new(0),
-            at_most: SLEEP_MAX,
+            timeout: SLEEP_MAX,
         });
     }
-    Ok(sleep_until(token::next_due(view, &rounds.due)?, now))
+    Ok(sleep_until(token::next_due(view, &scheduler.due)?, now))
 }
 
 /// Sleeps until the next row is due, for between 1 ms and `SLEEP_MAX`.
-fn sleep_until(next: Option<UnixMillis>, now: UnixMillis) -> Sleep {
+fn sleep_until(next: Option<UnixMillis>, now: UnixMillis) -> IdleWait {
     let until = next.unwrap_or(UnixMillis::new(u64::MAX));
-    let left = Duration::from_millis(until.get().saturating_sub(now.get()));
-    Sleep {
+    let remaining = Duration::from_millis(until.get().saturating_sub(now.get()));
+    IdleWait {
         until,
-        at_most: left.clamp(Duration::from_millis(1), SLEEP_MAX),
+        timeout: remaining.clamp(Duration::from_millis(1), SLEEP_MAX),
     }
 }
 
@@ -345,17 +361,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sleep_ends_when_the_next_row_is_due() {
+    fn sleep_ends_when_next_row_is_due() {
         let at = |ms| Some(UnixMillis::new(ms));
         let now = UnixMillis::new(1_000);
-        let ms = |next| sleep_until(next, now).at_most.as_millis();
+        let ms = |next| sleep_until(next, now).timeout.as_millis();
         assert_eq!((ms(at(1_040)), ms(at(1_000)), ms(at(5))), (40, 1, 1));
         assert_eq!((ms(at(9_000)), ms(None)), (250, 250));
     }
 
     /// Newly written rows must not wake it either, or each new lease would trigger a step.
     #[test]
-    fn what_is_due_wakes_nobody_while_it_has_no_turns() {
+    fn due_rows_do_not_wake_manager_while_expiry_cannot_run() {
         let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
         let barrier = Barrier::new(&keyring).unwrap();
         let (mut store, mut txn) = (MemoryStore::default(), Txn::default());
@@ -366,15 +382,15 @@ mod tests {
         txn.insert_plain::<TimeIndex>(&due, &()).unwrap();
         store.commit(txn.into_ops());
         let view = View::new(&store, &barrier);
-        let sleeps = |rounds: &Rounds, held| {
-            let sleep = idle(rounds, held, &view, UnixMillis::new(1_000)).unwrap();
-            (sleep.until.get(), sleep.at_most)
+        let sleeps = |scheduler: &Scheduler, held| {
+            let sleep = idle_wait(scheduler, held, &view, UnixMillis::new(1_000)).unwrap();
+            (sleep.until.get(), sleep.timeout)
         };
-        let mut rounds = Rounds::default();
-        assert_eq!(sleeps(&rounds, false), (900, Duration::from_millis(1)));
-        assert_eq!(sleeps(&rounds, true), (0, SLEEP_MAX));
+        let mut scheduler = Scheduler::default();
+        assert_eq!(sleeps(&scheduler, false), (900, Duration::from_millis(1)));
+        assert_eq!(sleeps(&scheduler, true), (0, SLEEP_MAX));
         // The failing row is unknown, so the whole job is deferred.
-        rounds.aside.put(Kind::Expiry, None, None);
-        assert_eq!(sleeps(&rounds, false), (0, SLEEP_MAX));
+        scheduler.retry_queue.defer(JobKind::Expiry, None, None);
+        assert_eq!(sleeps(&scheduler, false), (0, SLEEP_MAX));
     }
 }

@@ -5,7 +5,7 @@ use tenure_core::{
     lease, quota,
     state::{
         CleanupQueue, CleanupTask, Due, DueCursor, DueKind, LeaseQuotas, OrphanMarkers,
-        PrefixTombstones, Reads, TimeIndex, Tombstones, Txn, View, key_of,
+        PrefixTombstones, TimeIndex, Tombstones, Txn, View, ViewReadSet, key_of,
     },
     token,
     types::UnixMillis,
@@ -13,7 +13,7 @@ use tenure_core::{
 
 use super::{
     Manager,
-    rounds::{Done, Kind},
+    scheduler::{JobKind, JobProgress},
 };
 use crate::{
     error::Error,
@@ -24,243 +24,267 @@ use crate::{
 
 /// The number of orphan markers to check before giving up for this step. A marker stays as long as
 /// a child token is valid, which may be forever.
-const MARKERS_A_LOOK: usize = 8;
+const MARKERS_PER_STEP: usize = 8;
 
 /// A planned step.
 pub(super) struct Step {
-    pub(super) reads: Reads,
+    pub(super) reads: ViewReadSet,
     pub(super) txn: Txn,
-    pub(super) done: Done,
+    pub(super) progress: JobProgress,
 }
 
 impl Manager<'_> {
     /// Plans the job's next step over at most `rows` rows. Returns `None` if the job has no work.
     pub(super) fn plan(
         &mut self,
-        kind: Kind,
+        kind: JobKind,
         rows: usize,
         keys: &Unsealed,
         pinned: &Pinned,
     ) -> Result<Option<Step>, Error> {
         let view = View::new(&pinned.state, &keys.barrier);
-        let ttl = self.on.state.ttl.load();
+        let ttl = self.deps.state.ttl.load();
         let context = pinned.context(&view, keys, &ttl, &(), None);
         let planned = match kind {
-            Kind::Expiry => self.expire(context, rows)?,
-            Kind::Tokens => {
-                let trees = self.rounds.trees(&pinned.revocations);
+            JobKind::Expiry => self.expire(context, rows)?,
+            JobKind::RevokedTokens => {
+                let trees = self.scheduler.trees(&pinned.revocations);
                 let plan = token::clean_up_some(context, trees, rows)?;
                 match plan.response.is_empty() {
                     true => None,
-                    false => Some((plan.txn, Done::Cleaned(plan.response))),
+                    false => Some((plan.txn, JobProgress::CleanedTrees(plan.response))),
                 }
             }
-            Kind::Prefixes => match self.rounds.next_prefix(&pinned.revocations) {
+            JobKind::RevokedPrefixes => match self.scheduler.next_prefix(&pinned.revocations) {
                 None => None,
                 Some(prefix) => {
-                    let cursor = self.rounds.prefix_cursor(&prefix);
+                    let cursor = self.scheduler.prefix_cursor(&prefix);
                     let plan = lease::clean_up_prefix(context, &prefix, cursor, rows)?;
-                    Some((plan.txn, Done::CleanedPrefix(prefix, plan.response)))
+                    Some((plan.txn, JobProgress::CleanedPrefix(prefix, plan.response)))
                 }
             },
-            Kind::CleanupQueue => self.clean_up_leftover(context, rows)?,
-            Kind::OldPaths if context.now < self.rounds.next_old_paths => None,
-            Kind::OldPaths => {
-                let after = self.rounds.old_path.as_ref();
-                let plan = token::look_at_old_paths(context, after, rows)?;
-                Some((plan.txn, Done::LookedAtPaths(plan.response, context.now)))
+            JobKind::CleanupQueue => self.plan_cleanup_task(context, rows)?,
+            JobKind::OldPathTombstones if context.now < self.scheduler.next_old_paths => None,
+            JobKind::OldPathTombstones => {
+                let after = self.scheduler.old_path.as_ref();
+                let plan = token::queue_old_path_tombstones(context, after, rows)?;
+                Some((
+                    plan.txn,
+                    JobProgress::ScannedPaths(plan.response, context.now),
+                ))
             }
-            Kind::Markers => self.sweep(context, rows)?,
-            Kind::Events => {
-                let events = &mut self.rounds.events;
+            JobKind::MarkerSweep => self.sweep_markers(context, rows)?,
+            JobKind::Events => {
+                let events = &mut self.scheduler.events;
                 let step = events.step(&view, pinned.now, &mut SystemRandom)?;
-                step.map(|(txn, done)| (txn, Done::Tidied(done)))
+                step.map(|(txn, progress)| (txn, JobProgress::Tidied(progress)))
             }
-            Kind::Quotas => self.count(&view, rows)?,
-            Kind::Answers => self.forget_answers(context, rows)?,
-            Kind::Trim => match self.rounds.trim_to() {
+            JobKind::Quotas => self.count_for_quotas(&view, rows)?,
+            JobKind::ExpiredResponses => self.expire_responses(context, rows)?,
+            JobKind::Trim => match self.scheduler.trim_to() {
                 None => None,
                 Some(end) => {
-                    let txn = token::trim(&view, &self.rounds.trimmed, end)?;
-                    Some((txn, Done::Trimmed(end)))
+                    let txn = token::trim(&view, &self.scheduler.trimmed, end)?;
+                    Some((txn, JobProgress::Trimmed(end)))
                 }
             },
         };
-        let Some((mut txn, done)) = planned else {
+        let Some((mut txn, progress)) = planned else {
             return Ok(None);
         };
-        quota::settle(&view, &mut txn, &mut SystemRandom)?;
+        quota::apply_tally(&view, &mut txn, &mut SystemRandom)?;
         Ok(Some(Step {
             reads: view.into_reads(),
             txn,
-            done,
+            progress,
         }))
     }
 
     /// Returns the storage key and the due time of the first row of the job's next step, if known.
-    pub(super) fn first_of(
+    pub(super) fn first_row(
         &self,
-        kind: Kind,
+        kind: JobKind,
         keys: &Unsealed,
         pinned: &Pinned,
     ) -> Result<(Option<Bytes>, Option<UnixMillis>), Error> {
         let view = View::new(&pinned.state, &keys.barrier);
-        let ttl = self.on.state.ttl.load();
+        let ttl = self.deps.state.ttl.load();
         let context = pinned.context(&view, keys, &ttl, &(), None);
         let set = &pinned.revocations;
         let due = |cursor| -> Result<_, Error> {
-            let (_, rest) = self.due(context, cursor, 1)?;
-            Ok(rest.first().map(|row| (key_of::<TimeIndex>(row), row.at)))
+            let (_, eligible) = self.due_rows(context, cursor, 1)?;
+            Ok(eligible
+                .first()
+                .map(|row| (key_of::<TimeIndex>(row), row.at)))
         };
         let row = match kind {
-            Kind::Expiry => return Ok(due(&self.rounds.due)?.unzip()),
-            Kind::Answers => return Ok(due(&self.rounds.answers)?.unzip()),
-            Kind::Tokens => {
-                let mut trees = self.rounds.trees(set);
-                trees.next().map(|(top, _)| key_of::<Tombstones>(&top))
+            JobKind::Expiry => return Ok(due(&self.scheduler.due)?.unzip()),
+            JobKind::ExpiredResponses => return Ok(due(&self.scheduler.responses)?.unzip()),
+            JobKind::RevokedTokens => {
+                let mut trees = self.scheduler.trees(set);
+                trees.next().map(|(root, _)| key_of::<Tombstones>(&root))
             }
-            Kind::Prefixes => {
-                (self.rounds.next_prefix(set)).map(|prefix| key_of::<PrefixTombstones>(&prefix))
+            JobKind::RevokedPrefixes => {
+                (self.scheduler.next_prefix(set)).map(|prefix| key_of::<PrefixTombstones>(&prefix))
             }
-            Kind::Markers => {
-                let marker = self.rounds.next_marker(set);
+            JobKind::MarkerSweep => {
+                let marker = self.scheduler.next_marker(set);
                 marker.map(|marker| key_of::<OrphanMarkers>(&marker))
             }
-            Kind::CleanupQueue => {
-                let left = self.next_leftover(&view)?;
-                left.map(|left| key_of::<CleanupQueue>(&left))
+            JobKind::CleanupQueue => {
+                let task = self.next_cleanup_task(&view)?;
+                task.map(|task| key_of::<CleanupQueue>(&task))
             }
-            Kind::OldPaths | Kind::Trim | Kind::Events | Kind::Quotas => None,
+            JobKind::OldPathTombstones | JobKind::Trim | JobKind::Events | JobKind::Quotas => None,
         };
         Ok((row, None))
     }
 
     /// Returns the due rows after a cursor, and the subset of them that is not deferred.
-    fn due(
+    fn due_rows(
         &self,
         context: token::Context<'_>,
         cursor: &DueCursor,
         rows: usize,
     ) -> Result<(Vec<Due>, Vec<Due>), Error> {
         let due = token::due(context.view, cursor, context.now, rows)?;
-        let is_aside = |row: &Due| self.rounds.aside.has_row(|| key_of::<TimeIndex>(row));
-        let rest = due.iter().filter(|row| !is_aside(row)).cloned().collect();
-        Ok((due, rest))
+        let is_deferred = |row: &Due| {
+            self.scheduler
+                .retry_queue
+                .contains_row(|| key_of::<TimeIndex>(row))
+        };
+        let eligible = due
+            .iter()
+            .filter(|row| !is_deferred(row))
+            .cloned()
+            .collect();
+        Ok((due, eligible))
     }
 
     fn expire(
         &mut self,
         context: token::Context<'_>,
         rows: usize,
-    ) -> Result<Option<(Txn, Done)>, Error> {
-        let (due, rest) = self.due(context, &self.rounds.due, rows)?;
+    ) -> Result<Option<(Txn, JobProgress)>, Error> {
+        let (due, eligible) = self.due_rows(context, &self.scheduler.due, rows)?;
         let Some(first) = due.first().map(|first| first.at) else {
             return Ok(None);
         };
-        let plan = token::expire(context, &rest, &mut SystemRandom)?;
+        let plan = token::expire(context, &eligible, &mut SystemRandom)?;
         let revocations = context.revocations.tombstones_len() + context.revocations.prefixes_len();
-        self.rounds.is_paced = plan.response.credentials > rows / 2
+        self.scheduler.is_paced = plan.response.credentials > rows / 2
             && revocations == 0
-            && pace::has_time(first, context.now);
+            && pace::can_pause(first, context.now);
         tracing::debug!(
             leases = plan.response.leases,
             tokens = plan.response.tokens,
             late_ms = context.now.get().saturating_sub(first.get()),
             "deleting expired records"
         );
-        Ok(Some((plan.txn, Done::Expired(due))))
+        Ok(Some((plan.txn, JobProgress::Expired(due))))
     }
 
     /// Deletes only the idempotency records among the due rows.
-    fn forget_answers(
+    fn expire_responses(
         &self,
         context: token::Context<'_>,
         rows: usize,
-    ) -> Result<Option<(Txn, Done)>, Error> {
-        let (due, mut rest) = self.due(context, &self.rounds.answers, rows)?;
+    ) -> Result<Option<(Txn, JobProgress)>, Error> {
+        let (due, mut eligible) = self.due_rows(context, &self.scheduler.responses, rows)?;
         if due.is_empty() {
             return Ok(None);
         }
-        rest.retain(is_answer);
-        let plan = token::expire(context, &rest, &mut SystemRandom)?;
-        Ok(Some((plan.txn, Done::Answered(due))))
+        eligible.retain(is_idempotency_record);
+        let plan = token::expire(context, &eligible, &mut SystemRandom)?;
+        Ok(Some((plan.txn, JobProgress::ExpiredResponses(due))))
     }
 
     /// Returns the next cleanup task that is not deferred, wrapping around at the end of the queue.
-    fn next_leftover(&self, view: &View<'_>) -> Result<Option<CleanupTask>, Error> {
-        let (mut after, mut round) = (self.rounds.leftover.clone(), false);
+    fn next_cleanup_task(&self, view: &View<'_>) -> Result<Option<CleanupTask>, Error> {
+        let (mut after, mut wrapped) = (self.scheduler.cleanup_task.clone(), false);
         loop {
-            let next = token::next_leftover(view, after.as_ref())?;
-            let is_aside =
-                |left: &CleanupTask| self.rounds.aside.has_row(|| key_of::<CleanupQueue>(left));
+            let next = token::next_cleanup_task(view, after.as_ref())?;
+            let is_deferred = |task: &CleanupTask| {
+                self.scheduler
+                    .retry_queue
+                    .contains_row(|| key_of::<CleanupQueue>(task))
+            };
             match next {
-                Some(left) if is_aside(&left) => after = Some(left),
-                Some(left) => return Ok(Some(left)),
-                None if round || after.is_none() => return Ok(None),
-                None => (after, round) = (None, true),
+                Some(task) if is_deferred(&task) => after = Some(task),
+                Some(task) => return Ok(Some(task)),
+                None if wrapped || after.is_none() => return Ok(None),
+                None => (after, wrapped) = (None, true),
             }
         }
     }
 
     /// Plans the next cleanup task. An empty queue is not scanned again until apply reports a new
     /// task.
-    fn clean_up_leftover(
+    fn plan_cleanup_task(
         &mut self,
         context: token::Context<'_>,
         rows: usize,
-    ) -> Result<Option<(Txn, Done)>, Error> {
-        let told = self.on.due.last_left_over();
-        if self.rounds.nothing_left.is_some_and(|at| told <= at) {
+    ) -> Result<Option<(Txn, JobProgress)>, Error> {
+        let last_queued = self.deps.wakeup.last_cleanup_revision();
+        if self
+            .scheduler
+            .queue_empty_at
+            .is_some_and(|at| last_queued <= at)
+        {
             return Ok(None);
         }
-        Ok(match self.next_leftover(context.view)? {
+        Ok(match self.next_cleanup_task(context.view)? {
             None => {
-                self.rounds.nothing_left = Some(context.view.revision());
+                self.scheduler.queue_empty_at = Some(context.view.revision());
                 None
             }
             Some(CleanupTask::Path(path)) => {
-                let cursor = self.rounds.path_cursor(&path);
+                let cursor = self.scheduler.path_cursor(&path);
                 let plan = token::clean_up_path(context, &path, cursor, rows, &mut SystemRandom)?;
-                Some((plan.txn, Done::CleanedPath(path, plan.response)))
+                Some((plan.txn, JobProgress::CleanedPath(path, plan.response)))
             }
             Some(CleanupTask::Cubbyhole(token)) => {
                 let plan = token::clean_up_cubbyhole(context, &token, rows)?;
-                Some((plan.txn, Done::CleanedCubbyhole(token)))
+                Some((plan.txn, JobProgress::CleanedCubbyhole(token)))
             }
         })
     }
 
-    fn count(&mut self, view: &View<'_>, rows: usize) -> Result<Option<(Txn, Done)>, Error> {
+    fn count_for_quotas(
+        &mut self,
+        view: &View<'_>,
+        rows: usize,
+    ) -> Result<Option<(Txn, JobProgress)>, Error> {
         let revision = view.mod_revision::<LeaseQuotas>(&())?;
-        if revision.is_none() || revision == self.rounds.counted {
+        if revision.is_none() || revision == self.scheduler.counted {
             return Ok(None);
         }
-        let plan = quota::search(view, rows, &mut SystemRandom)?;
+        let plan = quota::count_existing(view, rows, &mut SystemRandom)?;
         if !plan.response {
-            self.rounds.counted = revision;
+            self.scheduler.counted = revision;
         }
-        Ok(plan.response.then_some((plan.txn, Done::Counted)))
+        Ok(plan.response.then_some((plan.txn, JobProgress::Counted)))
     }
 
-    fn sweep(
+    fn sweep_markers(
         &mut self,
         context: token::Context<'_>,
         rows: usize,
-    ) -> Result<Option<(Txn, Done)>, Error> {
-        for _ in 0..MARKERS_A_LOOK {
-            let Some(marker) = self.rounds.next_marker(context.revocations) else {
+    ) -> Result<Option<(Txn, JobProgress)>, Error> {
+        for _ in 0..MARKERS_PER_STEP {
+            let Some(marker) = self.scheduler.next_marker(context.revocations) else {
                 break;
             };
             let plan = token::sweep_marker(context, &marker, rows)?;
-            self.rounds.marker = Some(marker);
+            self.scheduler.marker = Some(marker);
             if plan.response {
-                return Ok(Some((plan.txn, Done::Swept)));
+                return Ok(Some((plan.txn, JobProgress::Swept)));
             }
         }
         Ok(None)
     }
 }
 
-pub(super) fn is_answer(row: &Due) -> bool {
+pub(super) fn is_idempotency_record(row: &Due) -> bool {
     matches!(row.kind, DueKind::Dedupe(_))
 }

@@ -12,9 +12,9 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use futures_util::Stream;
+use tenure_admission::{ClientNetwork, FairLimiter, PreemptionSignal, Slot, SlotClass, SlotLimits};
 use tenure_edge::limits::HEALTH_REQUEST_BYTES_MAX;
-use tenure_edge::listen::{Applied, refusal};
-use tenure_places::{Bounds, Claim, Network, Place, Places, PreemptionSignal};
+use tenure_edge::listen::{Applied, error_status};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -57,14 +57,14 @@ struct ProbeState {
 
 /// Runs disk probes, one at a time, and caches their result.
 #[derive(Debug)]
-struct Disk {
-    ask: SyncSender<()>,
+struct DiskMonitor {
+    trigger: SyncSender<()>,
     state: watch::Sender<ProbeState>,
 }
 
-impl Disk {
+impl DiskMonitor {
     fn start(probe: Arc<dyn DiskProbe>) -> std::io::Result<Self> {
-        let (ask, asked) = sync_channel::<()>(1);
+        let (trigger, requests) = sync_channel::<()>(1);
         let state = watch::Sender::new(ProbeState::default());
         let results = state.clone();
         // Use a dedicated thread rather than the blocking pool, so that a hung disk neither
@@ -72,51 +72,51 @@ impl Disk {
         std::thread::Builder::new()
             .name("disk-probe".into())
             .spawn(move || {
-                while asked.recv().is_ok() {
+                while requests.recv().is_ok() {
                     let result = probe.probe();
                     if let Err(error) = &result {
                         tracing::error!(error, "disk health probe failed");
                     }
                     results.send_modify(|state| {
                         // The result's age counts from when the probe started.
-                        let began = state.running_since.take().unwrap_or_else(Instant::now);
-                        state.last = Some((began, result.is_ok()));
+                        let started = state.running_since.take().unwrap_or_else(Instant::now);
+                        state.last = Some((started, result.is_ok()));
                     });
                 }
             })?;
-        Ok(Self { ask, state })
+        Ok(Self { trigger, state })
     }
 
-    async fn answers(&self) -> bool {
+    async fn is_healthy(&self) -> bool {
         let cache = Duration::from_millis(DISK_PROBE_CACHE_MS);
-        let patience = Duration::from_millis(DISK_PROBE_MS_MAX);
+        let probe_timeout = Duration::from_millis(DISK_PROBE_MS_MAX);
         let mut state = self.state.subscribe();
-        let mut ask = false;
+        let mut start_probe = false;
         let now = Instant::now();
         let mut fresh = None;
         self.state.send_modify(|state| {
             fresh = state
                 .last
-                .filter(|(began, _)| began.elapsed() < cache)
-                .map(|(_, good)| good);
+                .filter(|(started, _)| started.elapsed() < cache)
+                .map(|(_, healthy)| healthy);
             if fresh.is_none() && state.running_since.is_none() {
                 state.running_since = Some(now);
-                ask = true;
+                start_probe = true;
             }
         });
-        if let Some(good) = fresh {
-            return good;
+        if let Some(healthy) = fresh {
+            return healthy;
         }
-        if ask && self.ask.try_send(()).is_err() {
+        if start_probe && self.trigger.try_send(()).is_err() {
             // The probe thread has exited, so the disk's health is unknown.
             self.state.send_modify(|state| state.running_since = None);
             return false;
         }
-        let began = self.state.borrow().running_since.unwrap_or(now);
+        let started = self.state.borrow().running_since.unwrap_or(now);
         // Callers that arrive while a probe hangs share that probe's deadline.
-        let answer = state.wait_for(|state| state.last.is_some_and(|(at, _)| at >= began));
-        match tokio::time::timeout_at(began + patience, answer).await {
-            Ok(Ok(state)) => state.last.is_some_and(|(_, good)| good),
+        let completed = state.wait_for(|state| state.last.is_some_and(|(at, _)| at >= started));
+        match tokio::time::timeout_at(started + probe_timeout, completed).await {
+            Ok(Ok(state)) => state.last.is_some_and(|(_, healthy)| healthy),
             Ok(Err(_)) | Err(_) => false,
         }
     }
@@ -126,8 +126,8 @@ impl Disk {
 #[derive(Clone)]
 pub struct HealthService {
     state: watch::Receiver<HealthState>,
-    disk: Arc<Disk>,
-    watches: Places<Network>,
+    disk: Arc<DiskMonitor>,
+    watches: FairLimiter<ClientNetwork>,
     stop: CancellationToken,
 }
 
@@ -147,11 +147,11 @@ impl HealthService {
         probe: Arc<dyn DiskProbe>,
         stop: CancellationToken,
     ) -> std::io::Result<Self> {
-        let disk = Arc::new(Disk::start(probe)?);
+        let disk = Arc::new(DiskMonitor::start(probe)?);
         Ok(Self {
             state,
             disk,
-            watches: Places::new(Bounds::shared(HEALTH_WATCHES_MAX)),
+            watches: FairLimiter::new(SlotLimits::with_total(HEALTH_WATCHES_MAX)),
             stop,
         })
     }
@@ -167,7 +167,7 @@ impl HealthService {
         // The state is stale if its sender is gone or the node is shutting down.
         let serving = !self.stop.is_cancelled() && self.state.has_changed().is_ok();
         match service {
-            SERVICE_LIVE => Some(self.disk.answers().await),
+            SERVICE_LIVE => Some(self.disk.is_healthy().await),
             SERVICE_READY => Some(serving && state.ready),
             SERVICE_ACTIVE => Some(serving && state.active),
             _ => None,
@@ -179,19 +179,19 @@ impl HealthService {
         service: String,
         out: mpsc::Sender<Result<HealthCheckResponse, Status>>,
         signal: Arc<PreemptionSignal>,
-        _place: Place<Network>,
+        _slot: Slot<ClientNetwork>,
     ) {
-        let mut told: Option<ServingStatus> = None;
+        let mut last_sent: Option<ServingStatus> = None;
         loop {
             // Mark the state as seen before reading it, so that no change is missed before the
             // wait.
             self.state.mark_unchanged();
             let now = match self.status(&service).await {
-                Some(good) => serving(good),
+                Some(healthy) => serving(healthy),
                 None => ServingStatus::ServiceUnknown,
             };
-            if told != Some(now) {
-                told = Some(now);
+            if last_sent != Some(now) {
+                last_sent = Some(now);
                 if out.send(Ok(response(now))).await.is_err() {
                     return;
                 }
@@ -218,8 +218,8 @@ impl HealthService {
     }
 }
 
-fn serving(good: bool) -> ServingStatus {
-    if good {
+fn serving(healthy: bool) -> ServingStatus {
+    if healthy {
         ServingStatus::Serving
     } else {
         ServingStatus::NotServing
@@ -239,10 +239,10 @@ impl Health for HealthService {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
         match self.status(&request.get_ref().service).await {
-            Some(good) => Ok(Response::new(response(serving(good)))),
+            Some(healthy) => Ok(Response::new(response(serving(healthy)))),
             None => {
                 let message = "unknown health service name";
-                Err(refusal(
+                Err(error_status(
                     Code::NotFound,
                     "SERVICE_UNKNOWN",
                     message,
@@ -258,14 +258,14 @@ impl Health for HealthService {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let from = Network::of(request.remote_addr().map(|client| client.ip()));
+        let network = ClientNetwork::from_address(request.remote_addr().map(|client| client.ip()));
         let signal = Arc::new(PreemptionSignal::default());
-        let Ok(place) = self
+        let Ok(slot) = self
             .watches
-            .take_preemptible(from, Claim::Common, signal.clone())
+            .acquire_preemptible(network, SlotClass::Common, signal.clone())
         else {
             let message = "too many health watches";
-            return Err(refusal(
+            return Err(error_status(
                 Code::ResourceExhausted,
                 "TOO_MANY_WATCHES",
                 message,
@@ -275,7 +275,7 @@ impl Health for HealthService {
         let (out, stream) = mpsc::channel(1);
         tokio::spawn(
             self.clone()
-                .watch_loop(request.into_inner().service, out, signal, place),
+                .watch_loop(request.into_inner().service, out, signal, slot),
         );
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }

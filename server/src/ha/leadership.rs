@@ -17,27 +17,27 @@ const RETRY_AFTER: Duration = Duration::from_millis(50);
 pub async fn run(
     node: Node,
     keys: Arc<Keys>,
-    duties: impl Fn(CancellationToken) + Send,
+    start_tasks: impl Fn(CancellationToken) + Send,
     stop: CancellationToken,
 ) {
     let mut leadership = node.leadership();
     loop {
-        let now = *leadership.borrow_and_update();
-        if now.is_leader && !keys.is_sealed() {
+        let current = *leadership.borrow_and_update();
+        if current.is_leader && !keys.is_sealed() {
             match node.activate().await {
                 Ok(()) => {
-                    tracing::info!(term = now.term, "this node is active");
-                    let end = stop.child_token();
-                    duties(end.clone());
+                    tracing::info!(term = current.term, "this node is active");
+                    let deactivated = stop.child_token();
+                    start_tasks(deactivated.clone());
                     tokio::select! {
                         () = node.inactive() => {}
                         () = stop.cancelled() => {}
                     }
-                    end.cancel();
-                    tracing::info!(term = now.term, "this node is no longer active");
+                    deactivated.cancel();
+                    tracing::info!(term = current.term, "this node is no longer active");
                 }
                 Err(error) => {
-                    tracing::warn!(term = now.term, %error, "failed to become active after winning the election");
+                    tracing::warn!(term = current.term, %error, "failed to become active after winning the election");
                 }
             }
             if stop.run_until_cancelled(sleep(RETRY_AFTER)).await.is_none() {

@@ -6,4 +6,4 @@ pub mod leadership;
 mod observe;
 pub mod versions;
 
-pub use observe::{LOOK_EVERY, look_after};
+pub use observe::{MONITOR_INTERVAL, monitor_node};

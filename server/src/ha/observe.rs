@@ -11,17 +11,17 @@ use tokio::{
 
 use super::health::HealthState;
 use crate::{
-    expiration::hold_of,
+    expiration::expiration_hold,
     instance::Instance,
     limits::{
-        AUDIT_BLOCKED_LEADER_MS, AUDIT_HAND_OVER_EVERY_MS, DISK_LOW_BYTES, DISK_LOW_FRACTION,
+        AUDIT_BLOCKED_LEADER_MS, AUDIT_TRANSFER_INTERVAL_MS, DISK_LOW_BYTES, DISK_LOW_FRACTION,
     },
-    problems::{Problems, look_at_clocks},
+    problems::{Problems, report_clock_problems},
     state::StateView,
 };
 
 /// The interval at which health and metrics are updated.
-pub const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub const MONITOR_INTERVAL: Duration = Duration::from_millis(50);
 
 /// This node has not heard from a leader that has a quorum.
 const NO_QUORUM: &str = "no_quorum";
@@ -37,70 +37,72 @@ const REPLICATION_LAG: &str = "replication_lag";
 const MEMBER_LOST_DATA: &str = "member_lost_data";
 
 /// Monitors the node until the task is cancelled.
-pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
-    let node = &on.state.node;
-    let mut ticks = interval(LOOK_EVERY);
+pub async fn monitor_node(instance: Arc<Instance>, state: watch::Sender<HealthState>) {
+    let node = &instance.state.node;
+    let mut ticks = interval(MONITOR_INTERVAL);
     let mut quorum_seen = Instant::now();
-    let mut unaudited = Unaudited::default();
+    let mut audit_watchdog = AuditWatchdog::default();
     loop {
         ticks.tick().await;
-        let unsealed = !on.state.keys.is_sealed();
+        let unsealed = !instance.state.keys.is_sealed();
         let active = unsealed && node.is_active();
         let quorum = node.quorum();
-        let is_audited = on.audit.look(&on.problems);
-        unaudited.look(is_audited || !active, node);
+        let is_audited = instance.audit.report_problems(&instance.problems);
+        audit_watchdog.check(is_audited || !active, node);
         // The node stays ready during an election, because requests wait for the next leader.
         let ready = unsealed
             && quorum == Quorum::Held
             && is_audited
             && !node.is_disk_stalled()
             && !node.is_lagging();
-        state.send_if_modified(|known| {
+        state.send_if_modified(|previous| {
             let now = HealthState { ready, active };
-            std::mem::replace(known, now) != now
+            std::mem::replace(previous, now) != now
         });
         // A newly unsealed node gets time to find its leader.
         if quorum == Quorum::Held || !unsealed {
             quorum_seen = Instant::now();
         }
         let is_lost = quorum == Quorum::Lost && quorum_seen.elapsed() >= QUORUM_SILENCE_MAX;
-        tell_quorum(&on.problems, quorum, is_lost);
-        tell_disk(&on.problems, node.disk());
-        report_replication(&on.problems, node);
-        let gauges = &on.metrics.store;
+        report_quorum(&instance.problems, quorum, is_lost);
+        report_disk_space(&instance.problems, node.disk());
+        report_replication(&instance.problems, node);
+        let gauges = &instance.metrics.store;
         gauges.active.set(i64::from(active));
         gauges.unsealed.set(i64::from(unsealed));
         gauges.quorum.set(i64::from(quorum == Quorum::Held));
-        let expiration = &on.metrics.expiration;
-        expiration.set_pending(&on.state.revoked.now());
+        let expiration = &instance.metrics.expiration;
+        expiration.set_pending(&instance.state.revoked.snapshot());
         if let Some(status) = node.status() {
-            look_at_clocks(&on.problems, &status);
-            show(&on, &status);
+            report_clock_problems(&instance.problems, &status);
+            update_gauges(&instance, &status);
         }
     }
 }
 
 /// Detects a leader without a working audit device, which would reject the whole cluster's writes.
 #[derive(Default)]
-struct Unaudited {
+struct AuditWatchdog {
     since: Option<Instant>,
-    handed_over: Option<Instant>,
+    last_transfer: Option<Instant>,
 }
 
-impl Unaudited {
+impl AuditWatchdog {
     /// Transfers leadership if auditing has been failing for too long.
-    fn look(&mut self, is_well: bool, node: &Node) {
-        if is_well {
+    fn check(&mut self, is_healthy: bool, node: &Node) {
+        if is_healthy {
             self.since = None;
             return;
         }
         let since = *self.since.get_or_insert_with(Instant::now);
-        let every = Duration::from_millis(AUDIT_HAND_OVER_EVERY_MS);
-        let is_too_soon = self.handed_over.is_some_and(|at| at.elapsed() < every);
+        let min_interval = Duration::from_millis(AUDIT_TRANSFER_INTERVAL_MS);
+        let is_too_soon = self
+            .last_transfer
+            .is_some_and(|at| at.elapsed() < min_interval);
         if is_too_soon || since.elapsed() < Duration::from_millis(AUDIT_BLOCKED_LEADER_MS) {
             return;
         }
-        self.handed_over = Some(Instant::now());
+        self.last_transfer = Some(Instant::now());
         let node = node.clone();
         tokio::spawn(async move {
             match node.hand_over(None).await {
@@ -115,7 +117,7 @@ impl Unaudited {
     }
 }
 
-fn tell_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
+fn report_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
     if is_lost {
         problems.set(
             NO_QUORUM,
@@ -164,7 +166,7 @@ fn report_replication(problems: &Problems, node: &Node) {
     }
 }
 
-fn tell_disk(problems: &Problems, disk: Option<DiskSpace>) {
+fn report_disk_space(problems: &Problems, disk: Option<DiskSpace>) {
     // An unresponsive disk is reported by the liveness check.
     let Some(disk) = disk else { return };
     if is_low(disk) {
@@ -186,9 +188,9 @@ fn is_low(disk: DiskSpace) -> bool {
 }
 
 /// Updates the store's gauges.
-fn show(on: &Instance, status: &NodeStatus) {
+fn update_gauges(instance: &Instance, status: &NodeStatus) {
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-    let gauges = &on.metrics.store;
+    let gauges = &instance.metrics.store;
     gauges.term.set(number(status.term));
     gauges.leader_id.set(number(status.leader.unwrap_or(0)));
     gauges.applied_index.set(number(status.applied_index));
@@ -197,8 +199,8 @@ fn show(on: &Instance, status: &NodeStatus) {
     gauges.log_bytes.set(number(status.log_bytes));
     gauges.proposed.set(status.proposed);
     gauges.set_rows_read(status.rows_read);
-    let held = on.state.node.view().ok();
-    let held = held.map(|view| hold_of(&StateView(view)));
+    let held = instance.state.node.view().ok();
+    let held = held.map(|view| expiration_hold(&StateView(view)));
     let held = held.is_some_and(|held| matches!(held, Ok(Some(_))));
     gauges.expiration_held.set(i64::from(held));
     let voters = status.members.iter().filter(|member| member.voter).count();
@@ -210,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_nearly_full_by_a_fraction_or_by_bytes() {
+    fn disk_is_low_below_both_fraction_and_byte_thresholds() {
         const GIB: u64 = 1 << 30;
         for (free, total, low) in [
             (1, 10, true),

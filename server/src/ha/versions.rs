@@ -13,14 +13,14 @@ use tokio_util::sync::CancellationToken;
 use crate::{error::Error, random::SystemRandom, state::State};
 
 /// The timeout for one attempt.
-const TRY_WAIT: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Spawns a task that adds this binary's version to the history, retrying until `deactivated` is
 /// cancelled.
-pub fn start(state: State, end: CancellationToken) {
-    tokio::spawn(end.run_until_cancelled_owned(async move {
+pub fn start(state: State, deactivated: CancellationToken) {
+    tokio::spawn(deactivated.run_until_cancelled_owned(async move {
         while let Err(error) = add(&state).await {
             tracing::debug!(
                 reason = error.reason,
@@ -32,7 +32,7 @@ pub fn start(state: State, end: CancellationToken) {
 }
 
 async fn add(state: &State) -> Result<(), Error> {
-    let deadline = Instant::now() + TRY_WAIT;
+    let deadline = Instant::now() + ATTEMPT_TIMEOUT;
     let added = state.commit(deadline, |pinned, view, _| {
         plan(view, env!("CARGO_PKG_VERSION"), pinned.now)
     });
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_version_is_kept_with_its_first_time() {
+    fn each_version_is_recorded_once_with_first_active_time() {
         let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
         let barrier = Barrier::new(&keyring).unwrap();
         let mut store = MemoryStore::default();
@@ -80,8 +80,8 @@ mod tests {
                 store.commit(txn.into_ops());
             }
         }
-        let kept = View::new(&store, &barrier).get::<RunVersions>(&());
-        let runs = kept.unwrap().unwrap().value.into_iter();
+        let stored = View::new(&store, &barrier).get::<RunVersions>(&());
+        let runs = stored.unwrap().unwrap().value.into_iter();
         let runs: Vec<_> = runs
             .map(|run| (run.version, run.first_active.get()))
             .collect();

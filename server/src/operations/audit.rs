@@ -24,16 +24,16 @@ fn path(field: &str, text: &str) -> Result<Path, Error> {
 }
 
 impl Call for v1::ListAuditDevicesRequest {
-    const ACCESS: Access = Access::Here;
+    const ACCESS: Access = Access::Local;
     type Action = ManageAudit;
 
     fn action(&self) -> Result<ManageAudit, Error> {
         Ok(ManageAudit::ListDevices)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let devices = on.instance.audit.list().into_iter();
+            let devices = context.instance.audit.list().into_iter();
             let devices = devices.map(|device| v1::AuditDevice {
                 path: device.path,
                 r#type: device.kind,
@@ -49,7 +49,7 @@ impl Call for v1::ListAuditDevicesRequest {
 }
 
 impl Call for v1::EnableAuditDeviceRequest {
-    const ACCESS: Access = Access::Here;
+    const ACCESS: Access = Access::Local;
     type Action = ManageAudit;
 
     fn action(&self) -> Result<ManageAudit, Error> {
@@ -57,24 +57,25 @@ impl Call for v1::EnableAuditDeviceRequest {
         path("path", device.map_or("", |device| &device.path)).map(ManageAudit::Enable)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let audit = &on.instance.audit;
-            let prefixing = audit.may_be_made()?;
-            let asked = self.device.clone().unwrap_or_default();
-            let options = asked.options.into_iter().collect();
+            let audit = &context.instance.audit;
+            let allow_prefix = audit.check_api_creation()?;
+            let requested = self.device.clone().unwrap_or_default();
+            let options = requested.options.into_iter().collect();
             let device = AuditDevice::new(
-                &asked.path,
-                &asked.r#type,
-                &asked.description,
+                &requested.path,
+                &requested.r#type,
+                &requested.description,
                 options,
-                prefixing,
+                allow_prefix,
             );
-            let device = device
-                .map_err(|(what, problem)| Error::invalid_argument(format!("{what}: {problem}")))?;
+            let device = device.map_err(|(field, problem)| {
+                Error::invalid_argument(format!("{field}: {problem}"))
+            })?;
             audit
                 .enable(AuditDevice {
-                    local: asked.local,
+                    local: requested.local,
                     ..device
                 })
                 .await?;
@@ -84,39 +85,44 @@ impl Call for v1::EnableAuditDeviceRequest {
 }
 
 impl Call for v1::DisableAuditDeviceRequest {
-    const ACCESS: Access = Access::Here;
+    const ACCESS: Access = Access::Local;
     type Action = ManageAudit;
 
     fn action(&self) -> Result<ManageAudit, Error> {
         path("path", &self.path).map(ManageAudit::Disable)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             let path = path("path", &self.path)?;
-            on.instance.audit.disable(path.as_str()).await?;
+            context.instance.audit.disable(path.as_str()).await?;
             Ok(None)
         }))
     }
 }
 
 impl Call for v1::HashAuditInputRequest {
-    const ACCESS: Access = Access::Here;
+    const ACCESS: Access = Access::Local;
     type Action = ManageAudit;
 
     fn action(&self) -> Result<ManageAudit, Error> {
         path("path", &self.path).map(ManageAudit::Hash)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             if self.input.is_empty() {
                 return Err(Error::invalid_argument("the \"input\" parameter is empty"));
             }
-            let keys = on.instance.state.keys.get().ok_or_else(Error::sealed)?;
+            let keys = context
+                .instance
+                .state
+                .keys
+                .get()
+                .ok_or_else(Error::sealed)?;
             let path = path("path", &self.path)?;
             let barrier = Arc::clone(&keys.barrier);
-            let hash = (on.instance.audit).hash(&barrier, path.as_str(), &self.input)?;
+            let hash = (context.instance.audit).hash(&barrier, path.as_str(), &self.input)?;
             Ok(Some(v1::HashAuditInputResponse { hash }))
         }))
     }
@@ -141,7 +147,7 @@ impl Call for v1::WriteAuditedHeaderRequest {
         let plan = write_header(permit, &name, header.hmac, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::WriteAuditedHeaderResponse {},
+            response: v1::WriteAuditedHeaderResponse {},
         })
     }
 }
@@ -162,17 +168,19 @@ impl Call for v1::ReadAuditedHeadersRequest {
         permit: &Permit<'_, ManageAudit>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let asked = self.name.to_ascii_lowercase();
+        let requested = self.name.to_ascii_lowercase();
         let headers = read_headers(permit)?.into_iter();
-        let headers = headers.filter(|(name, _)| asked.is_empty() || *name == asked);
+        let headers = headers.filter(|(name, _)| requested.is_empty() || *name == requested);
         let headers: Vec<_> = headers
             .map(|(name, hmac)| v1::AuditedHeader { name, hmac })
             .collect();
-        if headers.is_empty() && !asked.is_empty() {
+        if headers.is_empty() && !requested.is_empty() {
             let message = "Could not find header in config";
             return Err(Error::new(Code::NotFound, "HEADER_NOT_FOUND", message));
         }
-        Ok(Planned::answer(v1::ReadAuditedHeadersResponse { headers }))
+        Ok(Planned::read_only(v1::ReadAuditedHeadersResponse {
+            headers,
+        }))
     }
 }
 
@@ -192,7 +200,7 @@ impl Call for v1::DeleteAuditedHeaderRequest {
         let plan = delete_header(permit, &path("name", &self.name)?, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::DeleteAuditedHeaderResponse {},
+            response: v1::DeleteAuditedHeaderResponse {},
         })
     }
 }

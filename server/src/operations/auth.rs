@@ -35,16 +35,16 @@ impl Call for v1::LoginRequest {
         let target = Target::find_unauthenticated(scope.context, &path, Verb::Write, &self.data);
         let planned = match target {
             Some(target) => log_in(scope, &target, &path),
-            None => Err(no_login()),
+            None => Err(not_a_login_path()),
         };
         Some(planned.and_then(|planned| {
-            let written = planned.answer;
-            let auth = written.auth.ok_or_else(no_login)?;
+            let response = planned.response;
+            let auth = response.auth.ok_or_else(not_a_login_path)?;
             Ok(Planned {
                 txn: planned.txn,
-                answer: v1::LoginResponse {
+                response: v1::LoginResponse {
                     auth: Some(auth),
-                    warnings: written.warnings,
+                    warnings: response.warnings,
                 },
             })
         }))
@@ -74,13 +74,13 @@ impl Call for v1::ListLockedUsersRequest {
             mount_accessor: user.mount_accessor,
             alias_identifier: user.name,
         });
-        Ok(Planned::answer(v1::ListLockedUsersResponse {
+        Ok(Planned::read_only(v1::ListLockedUsersResponse {
             users: users.collect(),
             next_page_token,
         }))
     }
 
-    pages_of!(users, |user| {
+    pagination!(users, |user| {
         format!("{}/{}", user.mount_accessor, user.alias_identifier)
     });
 }
@@ -100,8 +100,8 @@ impl Call for v1::UnlockUserRequest {
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         Ok(Planned {
-            txn: unlock_user(permit, scope.answers)?,
-            answer: v1::UnlockUserResponse {},
+            txn: unlock_user(permit, scope.external_results)?,
+            response: v1::UnlockUserResponse {},
         })
     }
 }
@@ -110,7 +110,7 @@ fn path(call: &v1::LoginRequest) -> String {
     format!("auth/{}", call.path)
 }
 
-fn no_login() -> Error {
+fn not_a_login_path() -> Error {
     let message = "path: not a login path; check that the auth method is enabled";
     Error::new(Code::NotFound, "NOT_FOUND", message)
 }

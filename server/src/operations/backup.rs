@@ -53,14 +53,14 @@ impl Call for v1::ResumeExpirationRequest {
             let message = "the expiration manager is not held";
             Error::new(Code::FailedPrecondition, "NOT_HELD", message)
         })?;
-        let mut planned = Planned::answer(v1::ResumeExpirationResponse {
+        let mut planned = Planned::read_only(v1::ResumeExpirationResponse {
             held_since: Some(timestamp(held.value)),
         });
         planned.txn.delete::<ExpirationHolds>(&());
         Ok(planned)
     }
 
-    fn effect<'a>(&'a self, _on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, _context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             tracing::warn!("expiration resumed after a restore");
             Ok(None)

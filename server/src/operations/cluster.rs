@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    expiration::hold_of,
+    expiration::expiration_hold,
     instance::Instance,
     pipeline::{Access, Call, Effect, EffectContext, Planned, Scope},
     seal,
@@ -35,20 +35,20 @@ const JOIN_TOKEN_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 const JOIN_ADDRESSES_MAX: usize = 16;
 
 impl UnauthenticatedCall for v1::JoinRequest {
-    async fn answer(
+    async fn execute(
         mut self,
-        on: &Instance,
+        instance: &Instance,
         _remote: Option<SocketAddr>,
     ) -> Result<v1::JoinResponse, Error> {
-        let node = &on.state.node;
+        let node = &instance.state.node;
         let addresses = match self.leader_api_address.as_str() {
             "" => std::mem::take(&mut self.peer_addresses),
             _ if node.is_initialized() => return Err((&JoinError::Initialized).into()),
-            leader => vec![seal::peer_address_of(leader).await?],
+            leader => vec![seal::resolve_peer_address(leader).await?],
         };
-        let fits = (1..=JOIN_ADDRESSES_MAX).contains(&addresses.len())
+        let is_valid = (1..=JOIN_ADDRESSES_MAX).contains(&addresses.len())
             && addresses.iter().all(|a| (3..=255).contains(&a.len()));
-        if !fits {
+        if !is_valid {
             let message = format!(
                 "peer_addresses: must have 1 to {JOIN_ADDRESSES_MAX} addresses of the form \
                  host:port"
@@ -56,7 +56,7 @@ impl UnauthenticatedCall for v1::JoinRequest {
             return Err(Error::invalid_argument(message));
         }
         if self.join_token.is_empty() {
-            on.sealer.join_by_quorum(addresses).await?;
+            instance.sealer.join_by_challenge(addresses).await?;
             return Ok(v1::JoinResponse { node_id: None });
         }
         let token = JoinCredential::Token(Zeroizing::new(self.join_token).into());
@@ -91,27 +91,27 @@ impl Call for v1::ListVersionsRequest {
             version: run.version,
             first_active: Some(timestamp(run.first_active)),
         });
-        Ok(Planned::answer(v1::ListVersionsResponse {
+        Ok(Planned::read_only(v1::ListVersionsResponse {
             versions: versions.collect(),
             next_page_token: page_token(next.as_deref().map(str::as_bytes)),
         }))
     }
 
-    pages_of!(versions, |run| run.version.clone());
+    pagination!(versions, |run| run.version.clone());
 }
 
 impl Call for v1::GetMetricsRequest {
-    const ACCESS: Access = Access::Here;
+    const ACCESS: Access = Access::Local;
     type Action = Administer;
-    const SHOWS_LAST_STATE: bool = true;
+    const ALLOWS_STALE_STATE: bool = true;
 
     fn action(&self) -> Result<Administer, Error> {
         Ok(Administer::ShowMetrics)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let text = on.instance.metrics.edge.encode();
+            let text = context.instance.metrics.edge.encode();
             let text = text.map_err(|_| Error::internal("failed to encode the metrics"))?;
             Ok(Some(v1::GetMetricsResponse { text }))
         }))
@@ -121,67 +121,67 @@ impl Call for v1::GetMetricsRequest {
 impl Call for v1::GetClusterStatusRequest {
     const ACCESS: Access = Access::Read;
     type Action = Administer;
-    const SHOWS_LAST_STATE: bool = true;
+    const ALLOWS_STALE_STATE: bool = true;
 
     fn action(&self) -> Result<Administer, Error> {
         Ok(match v1::ClusterLook::try_from(self.look) {
             Ok(v1::ClusterLook::Unspecified) => Administer::ShowMembers,
             Ok(v1::ClusterLook::Ha) => Administer::ShowHa,
             Ok(v1::ClusterLook::Health) => Administer::ShowHealth,
-            Ok(v1::ClusterLook::Watch) => Administer::ShowWatch,
+            Ok(v1::ClusterLook::Watch) => Administer::ShowAutopilotConfig,
             Ok(v1::ClusterLook::Version) => Administer::ShowClusterVersion,
             Err(_) => return Err(Error::invalid_argument("look: unknown value")),
         })
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let status = on
+            let status = context
                 .instance
                 .state
                 .node
                 .status()
                 .ok_or_else(Error::not_initialized)?;
-            let held = hold_of(&StateView(on.instance.state.node.view()?))?;
+            let held = expiration_hold(&StateView(context.instance.state.node.view()?))?;
             let skew = status.clock_skew_ms;
-            let members = status.members.into_iter().map(|known| v1::Member {
-                node_id: known.id,
-                name: known.member.name,
-                peer_address: known.member.peer_address,
-                api_address: known.member.api_address,
-                role: if known.voter {
+            let members = status.members.into_iter().map(|entry| v1::Member {
+                node_id: entry.id,
+                name: entry.member.name,
+                peer_address: entry.member.peer_address,
+                api_address: entry.member.api_address,
+                role: if entry.voter {
                     v1::MemberRole::Voter.into()
                 } else {
                     v1::MemberRole::Learner.into()
                 },
-                leader: known.leader,
-                active: known.leader && known.unsealed == Some(true),
-                state: known.unsealed.map(|unsealed| v1::MemberState {
+                leader: entry.leader,
+                active: entry.leader && entry.unsealed == Some(true),
+                state: entry.unsealed.map(|unsealed| v1::MemberState {
                     sealed: !unsealed,
-                    applied_index: known.applied_index.unwrap_or(0),
-                    clock_skew: (known.id == status.id).then(|| prost_types::Duration {
+                    applied_index: entry.applied_index.unwrap_or(0),
+                    clock_skew: (entry.id == status.id).then(|| prost_types::Duration {
                         seconds: skew / 1_000,
                         nanos: i32::try_from(skew % 1_000 * 1_000_000).unwrap_or(0),
                     }),
-                    version: known.version.unwrap_or_default(),
-                    supported_cluster_version: known.supported_cluster_version.unwrap_or(0),
+                    version: entry.version.unwrap_or_default(),
+                    supported_cluster_version: entry.supported_cluster_version.unwrap_or(0),
                 }),
             });
             Ok(Some(v1::GetClusterStatusResponse {
-                cluster_id: on
+                cluster_id: context
                     .instance
                     .state
                     .node
                     .cluster_id()
                     .map_or_else(String::new, hex::encode),
-                cluster_name: on.instance.cluster_name.clone(),
+                cluster_name: context.instance.cluster_name.clone(),
                 members: members.collect(),
                 term: status.term,
                 cluster_version: status.cluster_version,
                 committed_index: status.committed_index,
                 cluster_time: Some(timestamp(UnixMillis::new(status.cluster_time_ms))),
                 expiration_held_since: held.map(timestamp),
-                without_quorum: !on.requester.is_proven,
+                without_quorum: !context.requester.is_quorum_confirmed,
             }))
         }))
     }
@@ -195,21 +195,21 @@ impl Call for v1::CreateJoinTokenRequest {
         Ok(Administer::MintJoinToken)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let ttl = match ttl("ttl", self.ttl.as_ref())?.asked() {
+            let ttl = match ttl("ttl", self.ttl.as_ref())?.requested() {
                 None => JOIN_TOKEN_TTL_DEFAULT,
-                Some(asked) => Duration::from_secs(asked.as_seconds()),
+                Some(requested) => Duration::from_secs(requested.as_seconds()),
             };
             if ttl > JOIN_TOKEN_TTL_MAX {
                 return Err(Error::invalid_argument("ttl: must be at most 24 hours"));
             }
-            let now = on.instance.state.node.cluster_time_ms();
-            let token = on
+            let now = context.instance.state.node.cluster_time_ms();
+            let token = context
                 .instance
                 .state
                 .node
-                .mint_join_token(ttl, on.requester.deadline)
+                .mint_join_token(ttl, context.requester.deadline)
                 .await?;
             let ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
             Ok(Some(v1::CreateJoinTokenResponse {
@@ -228,10 +228,10 @@ impl Call for v1::RemovePeerRequest {
         Ok(Administer::RemoveMember)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             use v1::remove_peer_request::Peer;
-            let status = on
+            let status = context
                 .instance
                 .state
                 .node
@@ -243,12 +243,15 @@ impl Call for v1::RemovePeerRequest {
                 Some(Peer::Name(name)) => status
                     .members
                     .iter()
-                    .find(|known| known.member.name == *name)
-                    .map(|known| known.id),
+                    .find(|entry| entry.member.name == *name)
+                    .map(|entry| entry.id),
             };
             let id = id.ok_or_else(|| remove_error(&RemoveError::Unknown))?;
-            match tokio::time::timeout_at(on.requester.deadline, on.instance.state.node.remove(id))
-                .await
+            match tokio::time::timeout_at(
+                context.requester.deadline,
+                context.instance.state.node.remove(id),
+            )
+            .await
             {
                 Ok(Ok(())) => Ok(None),
                 Ok(Err(error)) => Err(remove_error(&error)),
@@ -267,12 +270,12 @@ fn remove_error(error: &RemoveError) -> Error {
             (Code::FailedPrecondition, "NOT_REMOVED")
         }
     };
-    let mut refusal = Error::new(code, reason, error.to_string());
+    let mut api_error = Error::new(code, reason, error.to_string());
     if let RemoveError::Failed(_) = error {
         // Removal takes two steps, and the first may have been committed.
-        refusal.applied = Applied::Maybe;
+        api_error.applied = Applied::Maybe;
     }
-    refusal
+    api_error
 }
 
 impl Call for v1::StepDownRequest {
@@ -283,10 +286,10 @@ impl Call for v1::StepDownRequest {
         Ok(Administer::StepDown)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             // A single-node cluster has no other node to transfer leadership to.
-            if on
+            if context
                 .instance
                 .state
                 .node
@@ -296,17 +299,17 @@ impl Call for v1::StepDownRequest {
                 return Ok(None);
             }
             // A separate task finishes the transfer even if the caller disconnects.
-            let node = on.instance.state.node.clone();
-            let handed = tokio::spawn(async move { node.hand_over(None).await });
-            let handed = handed.await.unwrap_or(Err(HandOverError::Failed));
-            let (code, reason) = match &handed {
+            let node = context.instance.state.node.clone();
+            let transfer = tokio::spawn(async move { node.hand_over(None).await });
+            let transfer = transfer.await.unwrap_or(Err(HandOverError::Failed));
+            let (code, reason) = match &transfer {
                 Ok(_) => return Ok(None),
                 Err(HandOverError::NotLeader) => return Err(Error::no_active_node()),
                 Err(HandOverError::NoTarget) => (Code::FailedPrecondition, "NO_TARGET"),
                 Err(HandOverError::Busy) => (Code::FailedPrecondition, "HAND_OVER_UNDER_WAY"),
                 Err(HandOverError::Failed) => (Code::Unavailable, "HAND_OVER_FAILED"),
             };
-            let message = handed
+            let message = transfer
                 .err()
                 .map_or_else(String::new, |error| error.to_string());
             Err(Error::new(code, reason, message))

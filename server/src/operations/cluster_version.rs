@@ -18,9 +18,12 @@ impl Call for v1::RaiseClusterVersionRequest {
         Ok(Administer::RaiseClusterVersion)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let (node, deadline) = (on.instance.state.node.clone(), on.requester.deadline);
+            let (node, deadline) = (
+                context.instance.state.node.clone(),
+                context.requester.deadline,
+            );
             // A separate task keeps joins blocked until the commit even if the caller disconnects.
             let task = tokio::spawn(async move { node.raise_cluster_version(deadline).await });
             let interrupted = |_| Error::internal("raising the cluster version was interrupted");

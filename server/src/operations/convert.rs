@@ -29,17 +29,17 @@ pub fn ttl(field: &str, duration: Option<&Duration>) -> Result<TtlRequest, Error
 }
 
 /// Returns the effective page size. 0 selects the default.
-pub fn page_rows(asked: u32) -> usize {
-    match asked {
+pub fn page_rows(requested: u32) -> usize {
+    match requested {
         0 => PAGE_ROWS_DEFAULT,
         rows => usize::try_from(rows).map_or(PAGE_ROWS_MAX, |rows| rows.min(PAGE_ROWS_MAX)),
     }
 }
 
 /// Returns the effective page size, capped at `rows`.
-pub fn at_most(asked: u32, rows: u32) -> u32 {
-    let asked = u32::try_from(page_rows(asked)).unwrap_or(u32::MAX);
-    asked.min(rows)
+pub fn capped_page_size(requested: u32, rows: u32) -> u32 {
+    let requested = u32::try_from(page_rows(requested)).unwrap_or(u32::MAX);
+    requested.min(rows)
 }
 
 /// Decodes a page token into the key after which the page starts. Returns `None` for the first

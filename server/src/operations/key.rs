@@ -7,7 +7,7 @@ use tenure_core::{
         WriteRotationConfig, delete_shares_backup, key_status, rotate, rotation_config,
         shares_backup, write_rotation_config,
     },
-    token::{Administer, Permit, Shares, Step},
+    token::{Administer, Permit, QuorumStep, ShareKind},
     types::{Secret, TokenId, Ttl},
 };
 use tenure_proto::v1;
@@ -16,7 +16,7 @@ use super::convert::{duration, timestamp, ttl};
 use crate::{
     error::Error,
     pipeline::{
-        Access, Call, Effect, EffectContext, Planned, Ration, Scope, UnauthenticatedEndpoint,
+        Access, Call, Effect, EffectContext, Planned, Scope, ShareCharge, UnauthenticatedEndpoint,
     },
     random::SystemRandom,
     seal::{GenerateRootStatus, RekeyPlan, RekeyStatus, VerificationStatus},
@@ -37,7 +37,7 @@ impl Call for v1::RotateRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         Ok(Planned {
             txn: rotate(permit, &mut SystemRandom)?,
-            answer: v1::RotateResponse {},
+            response: v1::RotateResponse {},
         })
     }
 }
@@ -56,7 +56,7 @@ impl Call for v1::GetKeyStatusRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let status = key_status(permit)?;
-        Ok(Planned::answer(v1::GetKeyStatusResponse {
+        Ok(Planned::read_only(v1::GetKeyStatusResponse {
             term: status.term,
             install_time: Some(timestamp(status.created)),
             operations: status.operations,
@@ -78,7 +78,7 @@ impl Call for v1::GetRotationConfigRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let config = rotation_config(permit)?;
-        Ok(Planned::answer(v1::GetRotationConfigResponse {
+        Ok(Planned::read_only(v1::GetRotationConfigResponse {
             enabled: config.enabled,
             max_operations: config.max_operations,
             interval: config.interval.map(duration),
@@ -96,7 +96,9 @@ impl Call for v1::WriteRotationConfigRequest {
             enabled: self.enabled,
             max_operations: self.max_operations,
             // An explicit zero disables the interval, while an absent one keeps the current value.
-            interval: self.interval.map(|_| interval.asked().unwrap_or(Ttl::ZERO)),
+            interval: self
+                .interval
+                .map(|_| interval.requested().unwrap_or(Ttl::ZERO)),
         })
     }
 
@@ -107,7 +109,7 @@ impl Call for v1::WriteRotationConfigRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         Ok(Planned {
             txn: write_rotation_config(permit, &mut SystemRandom)?,
-            answer: v1::WriteRotationConfigResponse {},
+            response: v1::WriteRotationConfigResponse {},
         })
     }
 }
@@ -117,7 +119,7 @@ impl Call for v1::GetRekeyBackupRequest {
     type Action = Administer;
 
     fn action(&self) -> Result<Administer, Error> {
-        target(self.target).map(|of| Administer::Rekey(of, Step::ShowBackup))
+        target(self.target).map(|shares| Administer::Rekey(shares, QuorumStep::ShowBackup))
     }
 
     fn plan(
@@ -125,13 +127,13 @@ impl Call for v1::GetRekeyBackupRequest {
         permit: &Permit<'_, Administer>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let kept = shares_backup(permit, target(self.target)?)?;
-        let shares = kept.shares.into_iter().map(|share| v1::EncryptedShare {
+        let backup = shares_backup(permit, target(self.target)?)?;
+        let shares = backup.shares.into_iter().map(|share| v1::EncryptedShare {
             pgp_fingerprint: share.fingerprint,
             message: share.message,
         });
-        Ok(Planned::answer(v1::GetRekeyBackupResponse {
-            nonce: kept.nonce,
+        Ok(Planned::read_only(v1::GetRekeyBackupResponse {
+            nonce: backup.nonce,
             shares: shares.collect(),
         }))
     }
@@ -142,7 +144,7 @@ impl Call for v1::DeleteRekeyBackupRequest {
     type Action = Administer;
 
     fn action(&self) -> Result<Administer, Error> {
-        target(self.target).map(|of| Administer::Rekey(of, Step::DeleteBackup))
+        target(self.target).map(|shares| Administer::Rekey(shares, QuorumStep::DeleteBackup))
     }
 
     fn plan(
@@ -152,15 +154,15 @@ impl Call for v1::DeleteRekeyBackupRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         Ok(Planned {
             txn: delete_shares_backup(permit, target(self.target)?)?,
-            answer: v1::DeleteRekeyBackupResponse {},
+            response: v1::DeleteRekeyBackupResponse {},
         })
     }
 }
 
-fn target(number: i32) -> Result<Shares, Error> {
+fn target(number: i32) -> Result<ShareKind, Error> {
     match v1::RekeyTarget::try_from(number) {
-        Ok(v1::RekeyTarget::Unspecified | v1::RekeyTarget::Root) => Ok(Shares::Root),
-        Ok(v1::RekeyTarget::Recovery) => Ok(Shares::Recovery),
+        Ok(v1::RekeyTarget::Unspecified | v1::RekeyTarget::Root) => Ok(ShareKind::Root),
+        Ok(v1::RekeyTarget::Recovery) => Ok(ShareKind::Recovery),
         Err(_) => Err(Error::invalid_argument("target: unknown value")),
     }
 }
@@ -184,7 +186,7 @@ fn rekey_status(status: RekeyStatus) -> Option<v1::RekeyStatus> {
         progress: status.progress.into(),
         required: status.required.into(),
         verification_required: status.verify,
-        verification_nonce: status.proof_nonce,
+        verification_nonce: status.verification_nonce,
         pgp_fingerprints: status.fingerprints,
         backup: status.backup,
     })
@@ -213,10 +215,10 @@ fn root_status(status: GenerateRootStatus) -> Option<v1::GenerateRootStatus> {
 
 /// Implements a rekey or generate-root call. A token's policies or the listener authorize it, and
 /// the active node executes it.
-macro_rules! of_quorum {
+macro_rules! key_share_call {
     (
-        $request:ident -> $answer:ident, $unauthenticated:ident, $ration:expr,
-        |$ask:ident| $action:expr, |$call:ident, $attempts:ident, $by:ident| $act:expr
+        $request:ident -> $response:ident, $unauthenticated:ident, $charge:expr,
+        |$this:ident| $action:expr, |$call:ident, $attempts:ident, $requester:ident| $effect:expr
     ) => {
         impl Call for v1::$request {
             const ACCESS: Access = Access::Write;
@@ -224,32 +226,36 @@ macro_rules! of_quorum {
             const UNAUTHENTICATED: Option<UnauthenticatedEndpoint> =
                 Some(UnauthenticatedEndpoint::$unauthenticated);
 
-            fn ration(&self) -> Option<Ration<'_>> {
-                let $ask = self;
-                let _ = $ask;
-                $ration
+            fn share_charge(&self) -> Option<ShareCharge<'_>> {
+                let $this = self;
+                let _ = $this;
+                $charge
             }
 
             fn action(&self) -> Result<Administer, Error> {
-                let $ask = self;
-                let _ = $ask;
+                let $this = self;
+                let _ = $this;
                 Ok($action)
             }
 
-            fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
-                let ($call, $attempts, $by) = (self, &on.instance.attempts, &on.requester);
+            fn effect<'a>(
+                &'a self,
+                context: &'a EffectContext<'a>,
+            ) -> Option<Effect<'a, Self::Answer>> {
+                let ($call, $attempts, $requester) =
+                    (self, &context.instance.attempts, &context.requester);
                 Some(Box::pin(async move {
-                    let done: Result<Self::Answer, Error> = $act;
-                    done.map(Some)
+                    let result: Result<Self::Answer, Error> = $effect;
+                    result.map(Some)
                 }))
             }
         }
     };
 }
 
-of_quorum!(
-    StartRekeyRequest -> StartRekeyResponse, Rekey, Some(Ration::Attempt),
-    |call| Administer::Rekey(target(call.target)?, Step::Start),
+key_share_call!(
+    StartRekeyRequest -> StartRekeyResponse, Rekey, Some(ShareCharge::Attempt),
+    |call| Administer::Rekey(target(call.target)?, QuorumStep::Start),
     |call, attempts, by| {
         let plan = RekeyPlan {
             shares: count("shares", call.shares)?,
@@ -263,18 +269,18 @@ of_quorum!(
     }
 );
 
-of_quorum!(
+key_share_call!(
     GetRekeyRequest -> GetRekeyResponse, Rekey, None,
-    |call| Administer::Rekey(target(call.target)?, Step::Show),
+    |call| Administer::Rekey(target(call.target)?, QuorumStep::Show),
     |call, attempts, by| {
         let status = attempts.rekey_status(target(call.target)?, by).await?;
         Ok(v1::GetRekeyResponse { status: rekey_status(status) })
     }
 );
 
-of_quorum!(
-    UpdateRekeyRequest -> UpdateRekeyResponse, Rekey, Some(Ration::Share(&call.share)),
-    |call| Administer::Rekey(target(call.target)?, Step::Update),
+key_share_call!(
+    UpdateRekeyRequest -> UpdateRekeyResponse, Rekey, Some(ShareCharge::Share(&call.share)),
+    |call| Administer::Rekey(target(call.target)?, QuorumStep::Update),
     |call, attempts, by| {
         let of = target(call.target)?;
         let made = attempts.update_rekey(of, share(&call.share), &call.nonce, by).await?;
@@ -288,49 +294,49 @@ of_quorum!(
     }
 );
 
-of_quorum!(
+key_share_call!(
     CancelRekeyRequest -> CancelRekeyResponse, Rekey, None,
-    |call| Administer::Rekey(target(call.target)?, Step::Cancel),
+    |call| Administer::Rekey(target(call.target)?, QuorumStep::Cancel),
     |call, attempts, by| {
         attempts.cancel_rekey(target(call.target)?, &call.nonce, by)?;
         Ok(v1::CancelRekeyResponse {})
     }
 );
 
-of_quorum!(
+key_share_call!(
     GetRekeyVerificationRequest -> GetRekeyVerificationResponse, Rekey,
     None,
-    |call| Administer::Rekey(target(call.target)?, Step::ShowProof),
+    |call| Administer::Rekey(target(call.target)?, QuorumStep::ShowVerification),
     |call, attempts, by| {
         let status = proof_status(attempts.rekey_verification(target(call.target)?, by));
         Ok(v1::GetRekeyVerificationResponse { status })
     }
 );
 
-of_quorum!(
-    VerifyRekeyRequest -> VerifyRekeyResponse, Rekey, Some(Ration::Share(&call.share)),
-    |call| Administer::Rekey(target(call.target)?, Step::Prove),
+key_share_call!(
+    VerifyRekeyRequest -> VerifyRekeyResponse, Rekey, Some(ShareCharge::Share(&call.share)),
+    |call| Administer::Rekey(target(call.target)?, QuorumStep::Verify),
     |call, attempts, _by| {
         let of = target(call.target)?;
         let (status, complete) =
-            attempts.prove_rekey(of, share(&call.share), &call.nonce).await?;
+            attempts.verify_rekey(of, share(&call.share), &call.nonce).await?;
         Ok(v1::VerifyRekeyResponse { status: proof_status(status), complete })
     }
 );
 
-of_quorum!(
+key_share_call!(
     ResetRekeyVerificationRequest -> ResetRekeyVerificationResponse, Rekey, None,
-    |call| Administer::Rekey(target(call.target)?, Step::ResetProof),
+    |call| Administer::Rekey(target(call.target)?, QuorumStep::ResetVerification),
     |call, attempts, by| {
-        let status = attempts.reset_rekey_proof(target(call.target)?, &call.nonce, by)?;
+        let status = attempts.restart_rekey_verification(target(call.target)?, &call.nonce, by)?;
         Ok(v1::ResetRekeyVerificationResponse { status: proof_status(status) })
     }
 );
 
-of_quorum!(
+key_share_call!(
     StartGenerateRootRequest -> StartGenerateRootResponse, GenerateRoot,
-    Some(Ration::Attempt),
-    |_call| Administer::GenerateRoot(Step::Start),
+    Some(ShareCharge::Attempt),
+    |_call| Administer::GenerateRoot(QuorumStep::Start),
     |call, attempts, by| {
         let otp = Secret::new(call.otp.clone());
         let key = call.pgp_key.clone();
@@ -342,19 +348,19 @@ of_quorum!(
     }
 );
 
-of_quorum!(
+key_share_call!(
     GetGenerateRootRequest -> GetGenerateRootResponse, GenerateRoot, None,
-    |_call| Administer::GenerateRoot(Step::Show),
+    |_call| Administer::GenerateRoot(QuorumStep::Show),
     |_call, attempts, by| {
         let status = attempts.generate_root_status(by).await?;
         Ok(v1::GetGenerateRootResponse { status: root_status(status) })
     }
 );
 
-of_quorum!(
+key_share_call!(
     UpdateGenerateRootRequest -> UpdateGenerateRootResponse, GenerateRoot,
-    Some(Ration::Share(&call.share)),
-    |call| Administer::GenerateRoot(Step::Update),
+    Some(ShareCharge::Share(&call.share)),
+    |call| Administer::GenerateRoot(QuorumStep::Update),
     |call, attempts, by| {
         let made = attempts.update_generate_root(share(&call.share), &call.nonce, by).await?;
         Ok(v1::UpdateGenerateRootResponse {
@@ -365,10 +371,10 @@ of_quorum!(
     }
 );
 
-of_quorum!(
+key_share_call!(
     CancelGenerateRootRequest -> CancelGenerateRootResponse, GenerateRoot,
     None,
-    |_call| Administer::GenerateRoot(Step::Cancel),
+    |_call| Administer::GenerateRoot(QuorumStep::Cancel),
     |call, attempts, by| {
         attempts.cancel_generate_root(&call.nonce, by)?;
         Ok(v1::CancelGenerateRootResponse {})

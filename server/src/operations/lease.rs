@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use tenure_backends::{
-    follow_up::{End, FollowUp},
+    follow_up::{AwaitedRevocation, FollowUp},
     renew_credential,
 };
 use tenure_core::{
     barrier::{NameChain, TokenHash},
     lease::{
-        self, CountBy, GrantLease, GrantRequest, LeaseInfo, ListLeases, LookupLease, ReadPayload,
-        RenewLease, RevokeLease, RevokePrefix, Whose,
-        credential::{self, EndOf},
+        self, CountBy, GrantLease, GrantRequest, LeaseInfo, LeaseListScope, ListLeases,
+        LookupLease, ReadPayload, RenewLease, RevokeLease, RevokePrefix,
+        credential::{self, RevocationTarget},
     },
     state::{CredentialQueue, QueuedCredential, Table},
     token::Permit,
@@ -19,7 +19,9 @@ use tenure_core::{
 };
 use tenure_proto::v1;
 
-use super::convert::{at_most, duration, page_rows, page_start, page_token, timestamp, ttl};
+use super::convert::{
+    capped_page_size, duration, page_rows, page_start, page_token, timestamp, ttl,
+};
 use crate::{
     error::Error,
     pipeline::{Access, Call, ListWindow, Planned, Scope},
@@ -48,7 +50,7 @@ impl Call for v1::GrantLeaseRequest {
         let granted = plan.response;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::GrantLeaseResponse {
+            response: v1::GrantLeaseResponse {
                 lease_id: granted.info.id.text(),
                 lease_duration: granted.info.ttl.map(duration),
                 renewable: granted.info.renewable,
@@ -77,7 +79,7 @@ impl Call for v1::LookupLeaseRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = lease::lookup(permit)?;
-        Ok(Planned::answer(v1::LookupLeaseResponse {
+        Ok(Planned::read_only(v1::LookupLeaseResponse {
             lease: Some(info(found)),
         }))
     }
@@ -97,7 +99,7 @@ impl Call for v1::ReadLeasePayloadRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = lease::payload(permit)?;
-        Ok(Planned::answer(v1::ReadLeasePayloadResponse {
+        Ok(Planned::read_only(v1::ReadLeasePayloadResponse {
             lease: Some(info(found)),
         }))
     }
@@ -121,11 +123,11 @@ impl Call for v1::RenewLeaseRequest {
         let renewed = plan.response;
         if let Some(credential) = &renewed.credential {
             let ttl = renewed.info.ttl.unwrap_or_default();
-            renew_credential(permit.context(), credential, ttl, scope.answers)?;
+            renew_credential(permit.context(), credential, ttl, scope.external_results)?;
         }
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::RenewLeaseResponse {
+            response: v1::RenewLeaseResponse {
                 lease_id: renewed.info.id.text(),
                 lease_duration: renewed.info.ttl.map(duration),
                 renewable: renewed.info.renewable,
@@ -151,11 +153,11 @@ impl Call for v1::RevokeLeaseRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = lease::revoke(permit, &mut SystemRandom)?;
         if !self.no_wait {
-            wait_for_end(scope, permit.action().0.segments(), None, false)?;
+            wait_for_revocation(scope, permit.action().0.segments(), None, false)?;
         }
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::RevokeLeaseResponse {},
+            response: v1::RevokeLeaseResponse {},
         })
     }
 }
@@ -182,11 +184,11 @@ impl Call for v1::RevokePrefixRequest {
             // Without `sudo`, only the caller's own leases were revoked.
             let owner = (!permit.has_sudo()).then(|| *permit.caller().entry().hash());
             let path = permit.action().prefix().segments();
-            wait_for_end(scope, path, owner, self.force)?;
+            wait_for_revocation(scope, path, owner, self.force)?;
         }
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::RevokePrefixResponse {
+            response: v1::RevokePrefixResponse {
                 own_leases_only: !permit.has_sudo(),
                 warnings: own_leases_warning(!permit.has_sudo(), "revoked"),
             },
@@ -222,8 +224,8 @@ impl Call for v1::ListLeasesRequest {
         list_page(self, permit, scope, lease::list_children)
     }
 
-    fn next_page(&self, answer: &Self::Answer) -> Option<Self> {
-        let page_token = answer.next_page_token.clone();
+    fn next_page(&self, response: &Self::Answer) -> Option<Self> {
+        let page_token = response.next_page_token.clone();
         (!page_token.is_empty()).then(|| Self {
             page_token,
             ..self.clone()
@@ -234,7 +236,7 @@ impl Call for v1::ListLeasesRequest {
     /// enough to represent it.
     fn reduce(&self, page: &mut Self::Answer) {
         if !self.irrevocable {
-            (page.leases).dedup_by_key(|lease| child(&self.prefix, &lease.lease_id));
+            (page.leases).dedup_by_key(|lease| direct_child(&self.prefix, &lease.lease_id));
         }
         for lease in &mut page.leases {
             *lease = v1::LeaseSummary {
@@ -245,31 +247,32 @@ impl Call for v1::ListLeasesRequest {
         }
     }
 
-    fn append(answer: &mut Self::Answer, page: Self::Answer) -> usize {
-        answer.leases.extend(page.leases);
-        answer.next_page_token = page.next_page_token;
-        answer.leases.len()
+    fn append(response: &mut Self::Answer, page: Self::Answer) -> usize {
+        response.leases.extend(page.leases);
+        response.next_page_token = page.next_page_token;
+        response.leases.len()
     }
 
-    fn keep(&self, answer: &mut Self::Answer, window: &ListWindow) {
-        let name = |lease: &v1::LeaseSummary| child(&self.prefix, &lease.lease_id);
-        answer.next_page_token =
-            window.keep(&mut answer.leases, |lease| name(lease).unwrap_or_default());
+    fn retain_window(&self, response: &mut Self::Answer, window: &ListWindow) {
+        let name = |lease: &v1::LeaseSummary| direct_child(&self.prefix, &lease.lease_id);
+        response.next_page_token = window.apply(&mut response.leases, |lease| {
+            name(lease).unwrap_or_default()
+        });
     }
 
     fn with_page_size(&self, rows: u32) -> Option<Self> {
         Some(Self {
-            page_size: at_most(self.page_size, rows),
+            page_size: capped_page_size(self.page_size, rows),
             ..self.clone()
         })
     }
 
-    fn show(&self, answer: &mut Self::Answer, shows: &dyn Fn(&str) -> bool) -> bool {
-        let name = |lease: &v1::LeaseSummary| child(&self.prefix, &lease.lease_id);
-        ListWindow::show(
-            &mut answer.leases,
+    fn filter_names(&self, response: &mut Self::Answer, is_visible: &dyn Fn(&str) -> bool) -> bool {
+        let name = |lease: &v1::LeaseSummary| direct_child(&self.prefix, &lease.lease_id);
+        ListWindow::retain_visible(
+            &mut response.leases,
             |lease| name(lease).unwrap_or_default(),
-            shows,
+            is_visible,
         );
         true
     }
@@ -310,7 +313,7 @@ impl Call for v1::CountLeasesRequest {
             name: group.name,
             count: group.count,
         });
-        Ok(Planned::answer(v1::CountLeasesResponse {
+        Ok(Planned::read_only(v1::CountLeasesResponse {
             count: counted.count,
             next_page_token: page_token(counted.next.as_ref().map(NameChain::as_bytes)),
             groups: groups.collect(),
@@ -318,42 +321,42 @@ impl Call for v1::CountLeasesRequest {
         }))
     }
 
-    fn next_page(&self, answer: &Self::Answer) -> Option<Self> {
-        let page_token = answer.next_page_token.clone();
+    fn next_page(&self, response: &Self::Answer) -> Option<Self> {
+        let page_token = response.next_page_token.clone();
         (!page_token.is_empty()).then(|| Self {
             page_token,
             ..self.clone()
         })
     }
 
-    fn append(answer: &mut Self::Answer, page: Self::Answer) -> usize {
-        answer.count += page.count;
-        answer.next_page_token = page.next_page_token;
+    fn append(response: &mut Self::Answer, page: Self::Answer) -> usize {
+        response.count += page.count;
+        response.next_page_token = page.next_page_token;
         for group in page.groups {
-            let known = answer
+            let position = response
                 .groups
-                .binary_search_by(|one| one.key.cmp(&group.key));
-            match known {
-                Ok(at) => answer.groups[at].count += group.count,
-                Err(at) => answer.groups.insert(at, group),
+                .binary_search_by(|existing| existing.key.cmp(&group.key));
+            match position {
+                Ok(index) => response.groups[index].count += group.count,
+                Err(index) => response.groups.insert(index, group),
             }
         }
         // Without groups, the response counts as one row.
-        answer.groups.len().max(1)
+        response.groups.len().max(1)
     }
 }
 
 /// Returns the warning for a request that covered only the caller's leases. It does not depend on whether
 /// other tokens have leases, which the caller may not learn.
-fn own_leases_warning(own_leases_only: bool, done: &str) -> Vec<String> {
+fn own_leases_warning(own_leases_only: bool, verb: &str) -> Vec<String> {
     Vec::from_iter(own_leases_only.then(|| {
-        format!("only the caller's own leases were {done}; including other tokens' leases requires sudo on this path")
+        format!("only the caller's own leases were {verb}; including other tokens' leases requires sudo on this path")
     }))
 }
 
 /// Makes the call wait until any external credentials that it revokes under `path` have been
 /// revoked in the external system too.
-fn wait_for_end<'n>(
+fn wait_for_revocation<'n>(
     scope: &Scope<'_>,
     path: impl Iterator<Item = &'n str>,
     owner: Option<TokenHash>,
@@ -361,24 +364,29 @@ fn wait_for_end<'n>(
 ) -> Result<(), Error> {
     let view = scope.context.view;
     let prefix = view.barrier().name_chain(path);
-    if credential::are_under(view, &prefix)? {
-        let of = EndOf::Prefix(prefix, owner);
-        scope.answers.follow_up(FollowUp::End(End { of, force }));
+    if credential::any_under_prefix(view, &prefix)? {
+        let of = RevocationTarget::Prefix(prefix, owner);
+        scope
+            .external_results
+            .follow_up(FollowUp::Revoke(AwaitedRevocation {
+                credentials: of,
+                force,
+            }));
     }
     Ok(())
 }
 
-fn irrevocable(
+fn list_irrevocable(
     permit: &Permit<'_, ListLeases>,
-    asked: &v1::ListLeasesRequest,
+    request: &v1::ListLeasesRequest,
 ) -> Result<Planned<v1::ListLeasesResponse>, Error> {
-    let after = page_start(&asked.page_token, CredentialQueue::read_key)?;
-    let page = lease::irrevocable(permit, after.as_ref(), page_rows(asked.page_size))?;
+    let after = page_start(&request.page_token, CredentialQueue::read_key)?;
+    let page = lease::irrevocable(permit, after.as_ref(), page_rows(request.page_size))?;
     let leases = page.leases.into_iter().map(|lease| v1::LeaseSummary {
         problem: lease.problem,
         ..summary(lease.info)
     });
-    Ok(Planned::answer(v1::ListLeasesResponse {
+    Ok(Planned::read_only(v1::ListLeasesResponse {
         leases: leases.collect(),
         next_page_token: irrevocable_token(page.next.as_ref()),
         revision: permit.context().view.revision(),
@@ -401,7 +409,7 @@ fn count_irrevocable(
         name: String::new(),
         count,
     });
-    Ok(Planned::answer(v1::CountLeasesResponse {
+    Ok(Planned::read_only(v1::CountLeasesResponse {
         count: page.leases.len() as u64,
         next_page_token: irrevocable_token(page.next.as_ref()),
         groups: groups.collect(),
@@ -420,14 +428,14 @@ fn irrevocable_token(next: Option<&QueuedCredential>) -> String {
 
 /// Returns the direct child of `prefix` on the path to `id`, with a trailing slash if it is a
 /// directory. `prefix` may be empty.
-pub fn child(prefix: &str, id: &str) -> Option<String> {
-    let below = match prefix {
+pub fn direct_child(prefix: &str, id: &str) -> Option<String> {
+    let relative = match prefix {
         "" => id,
         prefix => id.strip_prefix(prefix)?.strip_prefix('/')?,
     };
-    Some(match below.split_once('/') {
-        Some((folder, _)) => format!("{folder}/"),
-        None => below.to_owned(),
+    Some(match relative.split_once('/') {
+        Some((directory, _)) => format!("{directory}/"),
+        None => relative.to_owned(),
     })
 }
 
@@ -438,21 +446,21 @@ fn list_page(
     scope: &Scope<'_>,
     list: impl FnOnce(
         &Permit<'_, ListLeases>,
-        Whose,
+        LeaseListScope,
         Option<&NameChain>,
         usize,
-    ) -> Result<lease::Listing, lease::LeaseError>,
+    ) -> Result<lease::LeasePage, lease::LeaseError>,
 ) -> Result<Planned<v1::ListLeasesResponse>, Error> {
     if request.irrevocable {
-        return irrevocable(permit, request);
+        return list_irrevocable(permit, request);
     }
     let after = page_start(&request.page_token, NameChain::from_slice)?;
     let whose = match request.readable {
-        true => Whose::Readable,
-        false => Whose::Handled,
+        true => LeaseListScope::Readable,
+        false => LeaseListScope::Managed,
     };
     let page = list(permit, whose, after.as_ref(), page_rows(request.page_size))?;
-    Ok(Planned::answer(v1::ListLeasesResponse {
+    Ok(Planned::read_only(v1::ListLeasesResponse {
         leases: page.leases.into_iter().map(summary).collect(),
         next_page_token: page_token(page.next.as_ref().map(NameChain::as_bytes)),
         warnings: own_leases_warning(!permit.has_sudo() && !request.readable, "listed"),
@@ -516,20 +524,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_show_what_lies_directly_below() {
-        for (prefix, id, wanted) in [
+    fn direct_child_returns_the_next_segment() {
+        for (prefix, id, expected) in [
             ("", "a/b/c", Some("a/")),
             ("", "a", Some("a")),
             ("a", "a/b/c", Some("b/")),
             ("a/b", "a/b/c", Some("c")),
             ("a", "ab/c", None),
         ] {
-            assert_eq!(child(prefix, id).as_deref(), wanted, "{prefix:?} {id}");
+            assert_eq!(
+                direct_child(prefix, id).as_deref(),
+                expected,
+                "{prefix:?} {id}"
+            );
         }
     }
 
     #[test]
-    fn a_list_as_a_whole_shows_a_folder_once() {
+    fn full_list_returns_each_directory_once() {
         let lease = |id: &str| v1::LeaseSummary {
             lease_id: id.to_owned(),
             ..Default::default()
@@ -545,8 +557,8 @@ mod tests {
             ..Default::default()
         };
         call.reduce(&mut page);
-        let left: Vec<_> = page.leases.iter().map(|lease| &*lease.lease_id).collect();
-        assert_eq!(left, ["db/a/1", "db/x", "db/y", "db/c/1"]);
+        let remaining: Vec<_> = page.leases.iter().map(|lease| &*lease.lease_id).collect();
+        assert_eq!(remaining, ["db/a/1", "db/x", "db/y", "db/c/1"]);
         assert_eq!(call.next_page(&page).unwrap().page_token, "next");
     }
 }

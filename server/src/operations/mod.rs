@@ -4,37 +4,45 @@
 
 /// Implements the pagination methods of `Call` for a simple list. `$rows` is the response's list
 /// field, and `$name` returns the name of a row.
-macro_rules! pages_of {
+macro_rules! pagination {
     ($rows:ident, $name:expr) => {
         const IS_LIST: bool = true;
 
-        fn next_page(&self, answer: &Self::Answer) -> Option<Self> {
-            let page_token = answer.next_page_token.clone();
+        fn next_page(&self, response: &Self::Answer) -> Option<Self> {
+            let page_token = response.next_page_token.clone();
             (!page_token.is_empty()).then(|| Self {
                 page_token,
                 ..self.clone()
             })
         }
 
-        fn append(answer: &mut Self::Answer, page: Self::Answer) -> usize {
-            answer.$rows.extend(page.$rows);
-            answer.next_page_token = page.next_page_token;
-            answer.$rows.len()
+        fn append(response: &mut Self::Answer, page: Self::Answer) -> usize {
+            response.$rows.extend(page.$rows);
+            response.next_page_token = page.next_page_token;
+            response.$rows.len()
         }
 
-        fn keep(&self, answer: &mut Self::Answer, window: &$crate::pipeline::ListWindow) {
-            answer.next_page_token = window.keep(&mut answer.$rows, $name);
+        fn retain_window(
+            &self,
+            response: &mut Self::Answer,
+            window: &$crate::pipeline::ListWindow,
+        ) {
+            response.next_page_token = window.apply(&mut response.$rows, $name);
         }
 
         fn with_page_size(&self, rows: u32) -> Option<Self> {
             Some(Self {
-                page_size: $crate::operations::convert::at_most(self.page_size, rows),
+                page_size: $crate::operations::convert::capped_page_size(self.page_size, rows),
                 ..self.clone()
             })
         }
 
-        fn show(&self, answer: &mut Self::Answer, shows: &dyn Fn(&str) -> bool) -> bool {
-            $crate::pipeline::ListWindow::show(&mut answer.$rows, $name, shows);
+        fn filter_names(
+            &self,
+            response: &mut Self::Answer,
+            is_visible: &dyn Fn(&str) -> bool,
+        ) -> bool {
+            $crate::pipeline::ListWindow::retain_visible(&mut response.$rows, $name, is_visible);
             true
         }
     };
@@ -56,7 +64,7 @@ mod seal;
 mod secrets;
 mod streams;
 mod token;
-mod token_care;
+mod token_maintenance;
 mod token_role;
 mod wrapping;
 
@@ -69,68 +77,68 @@ use tenure_proto::{Rpc, v1};
 
 pub use self::{
     convert::timestamp,
-    lease::child,
+    lease::direct_child,
     refused::Refused,
-    streams::{event_on_wire, watch_action},
+    streams::{event_to_proto, watch_action},
 };
 use crate::{
     error::Error,
     instance::Instance,
-    pipeline::{Answer, AnyCall, Call},
+    pipeline::{AnyCall, Call, CallResponse},
 };
 
 /// How a gRPC method is served.
 #[derive(Clone, Copy)]
-pub enum Method {
+pub enum MethodHandler {
     /// Through the pipeline. The function decodes the request.
     Call(fn(Bytes) -> Result<Box<dyn AnyCall>, DecodeError>),
     /// Directly by this node, without a token, even while it is sealed.
-    Open(fn(&Instance, Bytes, Option<SocketAddr>) -> Opened<'_>),
+    Open(fn(&Instance, Bytes, Option<SocketAddr>) -> ResponseFuture<'_>),
 }
 
 /// The pending response of an unauthenticated call.
-pub type Opened<'a> = BoxFuture<'a, Result<Answer, Error>>;
+pub type ResponseFuture<'a> = BoxFuture<'a, Result<CallResponse, Error>>;
 
 /// A request type that has a handler.
 pub trait Served: Rpc {
     /// Returns the handler.
-    fn method() -> Method;
+    fn method() -> MethodHandler;
 }
 
 impl<C: Call> Served for C {
-    fn method() -> Method {
-        Method::Call(|body| Ok(Box::new(C::decode(body)?)))
+    fn method() -> MethodHandler {
+        MethodHandler::Call(|body| Ok(Box::new(C::decode(body)?)))
     }
 }
 
 /// A request that needs no token and that a sealed node also serves.
 pub trait UnauthenticatedCall: Rpc {
     /// Executes the request. `remote` is the client's address.
-    fn answer(
+    fn execute(
         self,
-        on: &Instance,
+        instance: &Instance,
         remote: Option<SocketAddr>,
     ) -> impl Future<Output = Result<Self::Answer, Error>> + Send;
 }
 
 /// Decodes and executes a request that needs no token.
 fn open<C: UnauthenticatedCall>(
-    on: &Instance,
+    instance: &Instance,
     body: Bytes,
     remote: Option<SocketAddr>,
-) -> Opened<'_> {
+) -> ResponseFuture<'_> {
     Box::pin(async move {
         let call = C::decode(body)
             .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
-        call.answer(on, remote).await.map(Answer::new)
+        call.execute(instance, remote).await.map(CallResponse::new)
     })
 }
 
 macro_rules! open_calls {
     ($($request:ident),*) => {$(
         impl Served for v1::$request {
-            fn method() -> Method {
-                Method::Open(open::<Self>)
+            fn method() -> MethodHandler {
+                MethodHandler::Open(open::<Self>)
             }
         }
     )*};
@@ -144,24 +152,24 @@ open_calls!(
 );
 
 /// Pairs each request's method path with its handler.
-macro_rules! methods_of {
+macro_rules! method_table {
     ($($request:ty,)*) => {
         [$((<$request as Rpc>::METHOD, <$request as Served>::method())),*]
     };
 }
 
 /// Returns the handler of a public unary method.
-pub fn method(path: &str) -> Option<Method> {
-    static METHODS: LazyLock<HashMap<&str, Method>> =
-        LazyLock::new(|| tenure_proto::unary_requests!(methods_of).into());
+pub fn method(path: &str) -> Option<MethodHandler> {
+    static METHODS: LazyLock<HashMap<&str, MethodHandler>> =
+        LazyLock::new(|| tenure_proto::unary_requests!(method_table).into());
     METHODS.get(path).copied()
 }
 
 /// Returns the handler of a forwarded method. Besides the public unary methods, standbys forward
 /// `KeepAlive` messages, the authorization of a snapshot, and rejected requests. Clients cannot
 /// call those as unary methods.
-pub fn forwarded_method(path: &str) -> Option<Method> {
-    let others = methods_of!(v1::KeepAliveRequest, v1::SaveSnapshotRequest, Refused,);
+pub fn forwarded_method(path: &str) -> Option<MethodHandler> {
+    let others = method_table!(v1::KeepAliveRequest, v1::SaveSnapshotRequest, Refused,);
     let other = others.into_iter().find(|(name, _)| *name == path);
     other.map(|(_, method)| method).or_else(|| method(path))
 }
@@ -172,19 +180,21 @@ mod tests {
 
     /// An empty or invalid request must still have a path, or it would bypass rate limits.
     #[test]
-    fn what_cannot_be_read_is_counted_all_the_same() {
+    fn invalid_requests_still_have_a_rate_limit_path() {
         // An invalid duration in each of the first few fields.
-        let wrong: Vec<u8> = (2..8)
+        let invalid: Vec<u8> = (2..8)
             .flat_map(|field| [field << 3 | 2, 2, 8, 0x7f])
             .collect();
-        for (name, method) in tenure_proto::unary_requests!(methods_of) {
+        for (name, method) in tenure_proto::unary_requests!(method_table) {
             // These calls are limited by their `path` field, whatever it contains.
             if name.contains("SecretsService") {
                 continue;
             }
-            let Method::Call(read) = method else { continue };
-            for body in [&[][..], &wrong] {
-                let Ok(call) = read(Bytes::copy_from_slice(body)) else {
+            let MethodHandler::Call(decode) = method else {
+                continue;
+            };
+            for body in [&[][..], &invalid] {
+                let Ok(call) = decode(Bytes::copy_from_slice(body)) else {
                     continue;
                 };
                 assert_ne!(call.path(), "", "{name}");

@@ -5,15 +5,15 @@ use std::{collections::BTreeMap, num::NonZeroU32};
 use prost_types::Duration;
 use tenure_backends::{
     Backend,
-    follow_up::{End, FollowUp},
+    follow_up::{AwaitedRevocation, FollowUp},
 };
 use tenure_core::{
-    lease::credential::EndOf,
+    lease::credential::RevocationTarget,
     mount::{
-        self, AttributesChange, Change, Kind, LockoutChange, ManageMounts, MountError, MountInfo,
-        NewMount,
+        self, AttributesChange, LockoutChange, ManageMounts, MountChange, MountError, MountInfo,
+        MountKind, NewMount,
     },
-    state::{AuditedInClear, MountAttributes, UserLockout},
+    state::{AuditNonHmacKeys, MountAttributes, UserLockout},
     token::{Permit, authorize},
     types::{MountId, Path, Ttl},
 };
@@ -47,7 +47,7 @@ impl Call for v1::MountRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let path = path("path", &self.path)?;
         let config = self.config.unwrap_or_default();
-        let kind = Kind::at(&path);
+        let kind = MountKind::for_path(&path);
         let (backend, options) = backend(kind, self)?;
         let new = NewMount {
             path,
@@ -56,9 +56,9 @@ impl Call for v1::MountRequest {
             options,
             token_type: role_token_type(config.token_type)?.unwrap_or_default(),
             description: self.description.clone(),
-            default_ttl: lifetime("default_lease_ttl", config.default_lease_ttl.as_ref())?,
-            max_ttl: lifetime("max_lease_ttl", config.max_lease_ttl.as_ref())?,
-            audit: AuditedInClear {
+            default_ttl: mount_ttl("default_lease_ttl", config.default_lease_ttl.as_ref())?,
+            max_ttl: mount_ttl("max_lease_ttl", config.max_lease_ttl.as_ref())?,
+            audit: AuditNonHmacKeys {
                 request: self.audit_non_hmac_request_keys.clone(),
                 response: self.audit_non_hmac_response_keys.clone(),
             },
@@ -76,7 +76,7 @@ impl Call for v1::MountRequest {
         let plan = mount::mount(permit, new, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::MountResponse {
+            response: v1::MountResponse {
                 mount: Some(info(plan.response)),
             },
         })
@@ -103,9 +103,12 @@ impl Call for v1::UnmountRequest {
         let path = path("path", &self.path)?;
         let plan = mount::unmount(permit, &path, &mut SystemRandom)?;
         if let Some(mount) = mount::waits_for_credentials(scope.context, &path)? {
-            let of = EndOf::Mount(mount);
-            let end = End { of, force: false };
-            scope.answers.follow_up(FollowUp::End(end));
+            let of = RevocationTarget::Mount(mount);
+            let end = AwaitedRevocation {
+                credentials: of,
+                force: false,
+            };
+            scope.external_results.follow_up(FollowUp::Revoke(end));
         }
         let warnings = match plan.response {
             true => Vec::new(),
@@ -113,7 +116,7 @@ impl Call for v1::UnmountRequest {
         };
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::UnmountResponse { warnings },
+            response: v1::UnmountResponse { warnings },
         })
     }
 }
@@ -132,10 +135,10 @@ impl Call for v1::TuneMountRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let path = path("path", &self.path)?;
-        let change = Change {
+        let change = MountChange {
             description: self.description.clone(),
-            default_ttl: given("default_lease_ttl", &self.default_lease_ttl)?,
-            max_ttl: given("max_lease_ttl", &self.max_lease_ttl)?,
+            default_ttl: ttl_update("default_lease_ttl", &self.default_lease_ttl)?,
+            max_ttl: ttl_update("max_lease_ttl", &self.max_lease_ttl)?,
             options: self.options.clone().into_iter().collect(),
             token_type: role_token_type(self.token_type)?,
             user_lockout: (self.user_lockout_config.as_ref())
@@ -155,7 +158,7 @@ impl Call for v1::TuneMountRequest {
         let plan = mount::tune(permit, &path, change, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::TuneMountResponse {
+            response: v1::TuneMountResponse {
                 mount: Some(info(plan.response)),
             },
         })
@@ -179,7 +182,7 @@ impl Call for v1::RemountRequest {
         let plan = mount::remount(permit, &from, to, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::RemountResponse {
+            response: v1::RemountResponse {
                 mount: Some(info(plan.response)),
             },
         })
@@ -206,7 +209,7 @@ impl Call for v1::ListMountsRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         // This evaluates the policies once per mount, which can take a while.
         let mounts = run_blocking(|| mount::list(permit))?;
-        Ok(Planned::answer(v1::ListMountsResponse {
+        Ok(Planned::read_only(v1::ListMountsResponse {
             mounts: mounts.into_iter().map(info).collect(),
         }))
     }
@@ -234,7 +237,7 @@ impl Call for v1::GetMountRequest {
     }
 
     fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, ManageMounts>, Error> {
-        authorize_look(self.action()?, scope)
+        authorize_read(self.action()?, scope)
     }
 
     fn plan(
@@ -243,7 +246,7 @@ impl Call for v1::GetMountRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let mount = Some(info(mount::read(permit)?));
-        Ok(Planned::answer(v1::GetMountResponse { mount }))
+        Ok(Planned::read_only(v1::GetMountResponse { mount }))
     }
 }
 
@@ -256,7 +259,7 @@ impl Call for v1::GetPathHelpRequest {
     }
 
     fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, ManageMounts>, Error> {
-        authorize_look(self.action()?, scope)
+        authorize_read(self.action()?, scope)
     }
 
     fn plan(
@@ -266,23 +269,23 @@ impl Call for v1::GetPathHelpRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let path = logical(&self.path)?;
         let route = mount::route(permit.context(), &path)?;
-        let backend = Backend::of(&route.mount).ok_or(MountError::NotFound)?;
-        let text = match route.below.as_slice() {
+        let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
+        let text = match route.subpath.as_slice() {
             [] => Some(backend.help_text()),
             below => backend.path_help_text(&below.join("/")),
         };
         let text = text.ok_or_else(|| backend.no_such_path.clone())?;
-        Ok(Planned::answer(v1::GetPathHelpResponse { text }))
+        Ok(Planned::read_only(v1::GetPathHelpResponse { text }))
     }
 }
 
 /// Authorizes reading a mount. A lookup by path first resolves the mount that serves the path.
-fn authorize_look<'a>(
+fn authorize_read<'a>(
     action: ManageMounts,
     scope: &Scope<'a>,
 ) -> Result<Permit<'a, ManageMounts>, Error> {
     let action = match action {
-        ManageMounts::Show(path, _) => mount::to_show(scope.context, &path)?,
+        ManageMounts::Show(path, _) => mount::lookup_action(scope.context, &path)?,
         action => action,
     };
     Ok(authorize(scope.context, scope.caller, action)?)
@@ -303,32 +306,34 @@ fn logical(text: &str) -> Result<Path, Error> {
 }
 
 /// Converts a mount TTL. Absent and zero both mean the system default.
-fn lifetime(field: &str, asked: Option<&Duration>) -> Result<Option<Ttl>, Error> {
-    Ok(ttl(field, asked)?.asked())
+fn mount_ttl(field: &str, requested: Option<&Duration>) -> Result<Option<Ttl>, Error> {
+    Ok(ttl(field, requested)?.requested())
 }
 
 /// Converts a mount TTL for an update. The outer `None` keeps the current value.
-fn given(field: &str, duration: &Option<Duration>) -> Result<Option<Option<Ttl>>, Error> {
-    let asked = duration.as_ref();
-    asked.map(|asked| lifetime(field, Some(asked))).transpose()
+fn ttl_update(field: &str, duration: &Option<Duration>) -> Result<Option<Option<Ttl>>, Error> {
+    let requested = duration.as_ref();
+    requested
+        .map(|requested| mount_ttl(field, Some(requested)))
+        .transpose()
 }
 
-fn audit_keys(asked: &Option<v1::AuditKeys>) -> Option<Vec<String>> {
-    asked.as_ref().map(|asked| asked.keys.clone())
+fn audit_keys(requested: &Option<v1::AuditKeys>) -> Option<Vec<String>> {
+    requested.as_ref().map(|requested| requested.keys.clone())
 }
 
-fn texts(asked: &Option<v1::Texts>) -> Option<Vec<String>> {
-    asked.as_ref().map(|asked| asked.values.clone())
+fn texts(requested: &Option<v1::Texts>) -> Option<Vec<String>> {
+    requested.as_ref().map(|requested| requested.values.clone())
 }
 
-fn lockout_change(asked: &v1::UserLockoutConfig) -> Result<LockoutChange, Error> {
+fn lockout_change(requested: &v1::UserLockoutConfig) -> Result<LockoutChange, Error> {
     Ok(LockoutChange {
-        disabled: asked.lockout_disable,
-        threshold: asked.lockout_threshold.map(NonZeroU32::new),
-        duration: given("lockout_duration", &asked.lockout_duration)?,
-        counter_reset: given(
+        disabled: requested.lockout_disable,
+        threshold: requested.lockout_threshold.map(NonZeroU32::new),
+        duration: ttl_update("lockout_duration", &requested.lockout_duration)?,
+        counter_reset: ttl_update(
             "lockout_counter_reset_duration",
-            &asked.lockout_counter_reset_duration,
+            &requested.lockout_counter_reset_duration,
         )?,
     })
 }
@@ -345,14 +350,14 @@ fn lockout(lockout: UserLockout) -> v1::UserLockoutConfig {
 /// Returns the requested backend and its options. A version suffix on the type, as in `kv-v2`,
 /// becomes the `version` option.
 fn backend(
-    kind: Kind,
-    asked: &v1::MountRequest,
+    kind: MountKind,
+    requested: &v1::MountRequest,
 ) -> Result<(String, BTreeMap<String, String>), Error> {
-    let mut options = asked.options.clone();
-    let (name, version) = match asked.r#type.rsplit_once("-v") {
+    let mut options = requested.options.clone();
+    let (name, version) = match requested.r#type.rsplit_once("-v") {
         Some((name, version)) => (name, Some(version)),
-        None if kind == Kind::Secrets && asked.r#type == GENERIC => ("kv", None),
-        None => (asked.r#type.as_str(), None),
+        None if kind == MountKind::Secrets && requested.r#type == GENERIC => ("kv", None),
+        None => (requested.r#type.as_str(), None),
     };
     if let Some(version) = version
         && options
@@ -369,8 +374,8 @@ fn backend(
 fn info(info: MountInfo) -> v1::MountInfo {
     let (mount, effective) = (info.mount, info.effective);
     let token_type = match mount.kind() {
-        Kind::Auth => token_type(mount.token_type).into(),
-        Kind::Secrets => v1::RoleTokenType::Unspecified.into(),
+        MountKind::Auth => token_type(mount.token_type).into(),
+        MountKind::Secrets => v1::RoleTokenType::Unspecified.into(),
     };
     let attributes = mount.attributes;
     let mut options = mount.options;

@@ -5,7 +5,7 @@ use tenure_core::{
     policy::{
         self, DecidingRule, DeletePolicy, ListPolicies, ReadPolicy, ShowCapabilities, WritePolicy,
     },
-    token::{Permit, Target},
+    token::{Permit, TokenTarget},
     types::PolicyName,
 };
 use tenure_proto::v1::{self, get_capabilities_request};
@@ -40,7 +40,7 @@ impl Call for v1::WritePolicyRequest {
         let plan = policy::write(permit, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::WritePolicyResponse {
+            response: v1::WritePolicyResponse {
                 warnings: plan.response,
             },
         })
@@ -60,7 +60,7 @@ impl Call for v1::ReadPolicyRequest {
         permit: &Permit<'_, ReadPolicy>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        Ok(Planned::answer(v1::ReadPolicyResponse {
+        Ok(Planned::read_only(v1::ReadPolicyResponse {
             name: permit.action().0.as_str().to_owned(),
             policy: policy::read(permit)?,
         }))
@@ -84,13 +84,13 @@ impl Call for v1::ListPoliciesRequest {
         let limit = page_rows(self.page_size);
         let page = policy::list(permit, after.as_ref(), limit)?;
         let names = page.names.iter().map(|name| name.as_str().to_owned());
-        Ok(Planned::answer(v1::ListPoliciesResponse {
+        Ok(Planned::read_only(v1::ListPoliciesResponse {
             names: names.collect(),
             next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
         }))
     }
 
-    pages_of!(names, String::clone);
+    pagination!(names, String::clone);
 }
 
 impl Call for v1::DeletePolicyRequest {
@@ -109,7 +109,7 @@ impl Call for v1::DeletePolicyRequest {
         let plan = policy::delete(permit)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::DeletePolicyResponse {},
+            response: v1::DeletePolicyResponse {},
         })
     }
 }
@@ -121,7 +121,7 @@ impl Call for v1::GetCapabilitiesRequest {
     fn action(&self) -> Result<ShowCapabilities, Error> {
         use get_capabilities_request::Target as Asked;
         let target = match &self.target {
-            None => Target::Caller,
+            None => TokenTarget::Caller,
             Some(Asked::Token(id)) => by_id(id)?,
             Some(Asked::Accessor(accessor)) => by_accessor(accessor)?,
         };
@@ -133,14 +133,14 @@ impl Call for v1::GetCapabilitiesRequest {
         permit: &Permit<'_, ShowCapabilities>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let shown = policy::capabilities(permit, self.explain)?;
-        let paths = self.paths.iter().zip(shown);
-        let paths = paths.map(|(path, shown)| v1::PathCapabilities {
+        let result = policy::capabilities(permit, self.explain)?;
+        let paths = self.paths.iter().zip(result);
+        let paths = paths.map(|(path, result)| v1::PathCapabilities {
             path: path.clone(),
-            capabilities: shown.capabilities.into_iter().map(str::to_owned).collect(),
-            rule: shown.rule.map(rule),
+            capabilities: result.capabilities.into_iter().map(str::to_owned).collect(),
+            rule: result.rule.map(rule),
         });
-        Ok(Planned::answer(v1::GetCapabilitiesResponse {
+        Ok(Planned::read_only(v1::GetCapabilitiesResponse {
             paths: paths.collect(),
         }))
     }

@@ -24,11 +24,11 @@ fn name(text: &str) -> Result<Path, Error> {
 }
 
 /// Decodes a quota name from a page token.
-fn name_of_page(bytes: &[u8]) -> Option<Path> {
+fn decode_page_key(bytes: &[u8]) -> Option<Path> {
     Path::parse(std::str::from_utf8(bytes).ok()?).ok()
 }
 
-fn after(next: Option<&Path>) -> String {
+fn next_page_token(next: Option<&Path>) -> String {
     page_token(next.map(|name| name.as_str().as_bytes()))
 }
 
@@ -55,7 +55,7 @@ impl Call for v1::WriteRateLimitRequest {
         let plan = quota::write_rate_limit(permit, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::WriteRateLimitResponse {},
+            response: v1::WriteRateLimitResponse {},
         })
     }
 }
@@ -84,7 +84,7 @@ impl Call for v1::ReadRateLimitRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = quota::read_rate_limit(permit)?;
-        Ok(Planned::answer(v1::ReadRateLimitResponse {
+        Ok(Planned::read_only(v1::ReadRateLimitResponse {
             limit: Some(limit(found)),
         }))
     }
@@ -103,16 +103,16 @@ impl Call for v1::ListRateLimitsRequest {
         permit: &Permit<'_, ListRateLimits>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let start = page_start(&self.page_token, name_of_page)?;
+        let start = page_start(&self.page_token, decode_page_key)?;
         let rows = page_rows(self.page_size);
         let page = quota::list_rate_limits(permit, start.as_ref(), rows)?;
-        Ok(Planned::answer(v1::ListRateLimitsResponse {
+        Ok(Planned::read_only(v1::ListRateLimitsResponse {
             limits: page.limits.into_iter().map(limit).collect(),
-            next_page_token: after(page.next.as_ref()),
+            next_page_token: next_page_token(page.next.as_ref()),
         }))
     }
 
-    pages_of!(limits, |limit| limit.name.clone());
+    pagination!(limits, |limit| limit.name.clone());
 }
 
 impl Call for v1::DeleteRateLimitRequest {
@@ -131,7 +131,7 @@ impl Call for v1::DeleteRateLimitRequest {
         let plan = quota::delete_rate_limit(permit, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::DeleteRateLimitResponse {},
+            response: v1::DeleteRateLimitResponse {},
         })
     }
 }
@@ -162,7 +162,7 @@ impl Call for v1::WriteQuotaConfigRequest {
         let plan = quota::write_config(permit, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::WriteQuotaConfigResponse {},
+            response: v1::WriteQuotaConfigResponse {},
         })
     }
 }
@@ -182,7 +182,7 @@ impl Call for v1::ReadQuotaConfigRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let (exempt, headers) = quota::read_config(permit)?;
         let exempt = exempt.iter().map(|path| path.as_str().to_owned());
-        Ok(Planned::answer(v1::ReadQuotaConfigResponse {
+        Ok(Planned::read_only(v1::ReadQuotaConfigResponse {
             rate_limit_exempt_paths: exempt.collect(),
             enable_rate_limit_response_headers: headers,
         }))
@@ -210,7 +210,7 @@ impl Call for v1::WriteLeaseCountRequest {
         let plan = quota::write_lease_count(permit, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::WriteLeaseCountResponse {
+            response: v1::WriteLeaseCountResponse {
                 counting: plan.response,
             },
         })
@@ -241,7 +241,7 @@ impl Call for v1::ReadLeaseCountRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let found = quota::read_lease_count(permit)?;
-        Ok(Planned::answer(v1::ReadLeaseCountResponse {
+        Ok(Planned::read_only(v1::ReadLeaseCountResponse {
             quota: Some(lease_count(found)),
         }))
     }
@@ -260,16 +260,16 @@ impl Call for v1::ListLeaseCountsRequest {
         permit: &Permit<'_, ListLeaseCounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let start = page_start(&self.page_token, name_of_page)?;
+        let start = page_start(&self.page_token, decode_page_key)?;
         let rows = page_rows(self.page_size);
         let page = quota::list_lease_counts(permit, start.as_ref(), rows)?;
-        Ok(Planned::answer(v1::ListLeaseCountsResponse {
+        Ok(Planned::read_only(v1::ListLeaseCountsResponse {
             quotas: page.quotas.into_iter().map(lease_count).collect(),
-            next_page_token: after(page.next.as_ref()),
+            next_page_token: next_page_token(page.next.as_ref()),
         }))
     }
 
-    pages_of!(quotas, |quota| quota.name.clone());
+    pagination!(quotas, |quota| quota.name.clone());
 }
 
 impl Call for v1::DeleteLeaseCountRequest {
@@ -288,7 +288,7 @@ impl Call for v1::DeleteLeaseCountRequest {
         let plan = quota::delete_lease_count(permit, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::DeleteLeaseCountResponse {},
+            response: v1::DeleteLeaseCountResponse {},
         })
     }
 }

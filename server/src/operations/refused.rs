@@ -12,8 +12,8 @@ use zeroize::Zeroizing;
 
 use crate::{
     error::Error,
-    operations::{Method, Served},
-    pipeline::{Access, Answer, AnyCall, CallKind, Permitted, Scope},
+    operations::{MethodHandler, Served},
+    pipeline::{Access, AnyCall, AuthorizedCall, CallKind, CallResponse, Scope},
 };
 
 /// The possible error reasons. A standby forwards the reason as a string.
@@ -46,7 +46,7 @@ pub struct Refused {
 
 impl Refused {
     /// Creates a request that fails with `error`.
-    pub fn with(error: &Error) -> Self {
+    pub fn from_error(error: &Error) -> Self {
         Self {
             code: error.code.into(),
             reason: error.reason.to_owned(),
@@ -58,13 +58,13 @@ impl Refused {
     /// Creates a request for a path that has no route.
     pub fn no_route() -> Self {
         let message = "no handler for route";
-        Self::with(&Error::new(Code::NotFound, "NO_ROUTE", message))
+        Self::from_error(&Error::new(Code::NotFound, "NO_ROUTE", message))
     }
 
     /// Creates a request for an operation that the path does not support.
     pub fn unsupported_operation() -> Self {
         let message = "unsupported operation";
-        Self::with(&Error::new(
+        Self::from_error(&Error::new(
             Code::Unimplemented,
             "UNSUPPORTED_OPERATION",
             message,
@@ -95,11 +95,11 @@ impl AnyCall for Refused {
         Message::encoded_len(self)
     }
 
-    fn no_answer(&self) -> Answer {
-        Answer::new(())
+    fn default_response(&self) -> CallResponse {
+        CallResponse::new(())
     }
 
-    fn authorize<'a>(&'a self, _scope: Scope<'a>) -> Result<Box<dyn Permitted + 'a>, Error> {
+    fn authorize<'a>(&'a self, _scope: Scope<'a>) -> Result<Box<dyn AuthorizedCall + 'a>, Error> {
         let known = REASONS.into_iter().find(|known| *known == self.reason);
         Err(Error::new(
             Code::from_i32(self.code),
@@ -110,7 +110,7 @@ impl AnyCall for Refused {
 }
 
 impl Served for Refused {
-    fn method() -> Method {
-        Method::Call(|body| Ok(Box::new(Self::decode(body)?)))
+    fn method() -> MethodHandler {
+        MethodHandler::Call(|body| Ok(Box::new(Self::decode(body)?)))
     }
 }

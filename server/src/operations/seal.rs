@@ -14,20 +14,20 @@ use crate::{
     instance::Instance,
     pipeline::{Access, Call, Effect, EffectContext},
     problems::Problem,
-    seal::{self, InitPlan, address_of},
+    seal::{self, InitPlan, parse_client_ip},
 };
 
 /// An upper bound on the length of a key share.
 const SHARE_BYTES_MAX: usize = 64;
 
 impl UnauthenticatedCall for v1::InitRequest {
-    async fn answer(
+    async fn execute(
         self,
-        on: &Instance,
+        instance: &Instance,
         _remote: Option<SocketAddr>,
     ) -> Result<v1::InitResponse, Error> {
         // A separate task finishes initialization even if the caller disconnects.
-        let sealer = Arc::clone(&on.sealer);
+        let sealer = Arc::clone(&instance.sealer);
         let plan = InitPlan {
             shares: self.secret_shares,
             threshold: self.secret_threshold,
@@ -37,40 +37,44 @@ impl UnauthenticatedCall for v1::InitRequest {
             recovery_pgp_keys: self.recovery_pgp_keys,
             root_token_pgp_key: self.root_token_pgp_key,
         };
-        let made = tokio::spawn(async move { sealer.init(plan).await });
-        let made = made
+        let initialized = tokio::spawn(async move { sealer.init(plan).await });
+        let initialized = initialized
             .await
             .map_err(|_| Error::internal("initialization was interrupted"))??;
-        let shares: Vec<Vec<u8>> = made.shares.iter().map(|s| s.expose().clone()).collect();
-        let root_token = made.root_token.expose().clone();
-        let mut answer = v1::InitResponse {
+        let shares: Vec<Vec<u8>> = initialized
+            .shares
+            .iter()
+            .map(|s| s.expose().clone())
+            .collect();
+        let root_token = initialized.root_token.expose().clone();
+        let mut response = v1::InitResponse {
             root_token,
             ..v1::InitResponse::default()
         };
-        if made.recovery {
-            answer.recovery_shares = shares;
+        if initialized.recovery {
+            response.recovery_shares = shares;
         } else {
-            answer.shares = shares;
+            response.shares = shares;
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
 impl UnauthenticatedCall for v1::GetSealStatusRequest {
-    async fn answer(
+    async fn execute(
         self,
-        on: &Instance,
+        instance: &Instance,
         _remote: Option<SocketAddr>,
     ) -> Result<v1::GetSealStatusResponse, Error> {
-        let status = Some(on_wire(on, on.sealer.status()?));
+        let status = Some(status_to_proto(instance, instance.sealer.status()?));
         Ok(v1::GetSealStatusResponse { status })
     }
 }
 
 impl UnauthenticatedCall for v1::UnsealRequest {
-    async fn answer(
+    async fn execute(
         mut self,
-        on: &Instance,
+        instance: &Instance,
         remote: Option<SocketAddr>,
     ) -> Result<v1::UnsealResponse, Error> {
         let (share, reset) = (Secret::new(std::mem::take(&mut self.share)), self.reset);
@@ -78,51 +82,54 @@ impl UnauthenticatedCall for v1::UnsealRequest {
             return Err(Error::invalid_argument("share: too long to be a key share"));
         }
         let remote = remote.map_or_else(String::new, |address| address.to_string());
-        let by = address_of(&remote);
+        let source_address = parse_client_ip(&remote);
         if !reset {
-            on.sealer.wait_for_cluster(by).await?;
+            instance.sealer.wait_for_cluster(source_address).await?;
         }
         // This call needs no token, so submissions and resets are rate-limited and only a few may
         // wait at once. A call that changes nothing is not counted, and invalid shares cannot delay
         // the holders of valid ones.
-        let is_holder = !reset && on.sealer.knows_share(&share);
-        if on.sealer.takes_shares() {
-            on.share_rate.spend(&remote, is_holder)?;
+        let is_holder = !reset && instance.sealer.knows_share(&share);
+        if instance.sealer.accepts_shares() {
+            instance.share_rate.spend(&remote, is_holder)?;
         }
-        let turn = on.sealer.turn(is_holder).ok_or_else(|| {
-            let message = "too many concurrent unseal requests on this node; retry later";
-            Error::new(Code::ResourceExhausted, "BUSY", message)
-        })?;
-        let sealer = Arc::clone(&on.sealer);
-        let opened = tokio::spawn(async move {
+        let turn = instance
+            .sealer
+            .try_acquire_unseal_permit(is_holder)
+            .ok_or_else(|| {
+                let message = "too many concurrent unseal requests on this node; retry later";
+                Error::new(Code::ResourceExhausted, "BUSY", message)
+            })?;
+        let sealer = Arc::clone(&instance.sealer);
+        let task = tokio::spawn(async move {
             let _turn = turn;
             if reset {
-                sealer.reset(by).await
+                sealer.reset(source_address).await
             } else {
-                sealer.unseal(share, by).await
+                sealer.unseal(share, source_address).await
             }
         });
-        let status = opened
+        let status = task
             .await
             .map_err(|_| Error::internal("unsealing was interrupted"))??;
-        let status = Some(on_wire(on, status));
+        let status = Some(status_to_proto(instance, status));
         Ok(v1::UnsealResponse { status })
     }
 }
 
 impl Call for v1::SealRequest {
-    const ACCESS: Access = Access::Here;
+    const ACCESS: Access = Access::Local;
     type Action = Administer;
 
     fn action(&self) -> Result<Administer, Error> {
         Ok(Administer::Seal)
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             let (node, keys) = (
-                on.instance.state.node.clone(),
-                on.instance.state.keys.clone(),
+                context.instance.state.node.clone(),
+                context.instance.state.keys.clone(),
             );
             let sealed = tokio::spawn(async move { seal::seal(&node, &keys).await });
             sealed
@@ -133,8 +140,8 @@ impl Call for v1::SealRequest {
     }
 }
 
-fn on_wire(on: &Instance, status: seal::Status) -> v1::SealStatus {
-    let problems = on.problems.all();
+fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealStatus {
+    let problems = instance.problems.all();
     v1::SealStatus {
         problems: problems.into_iter().map(problem).collect(),
         r#type: status.provider.unwrap_or("shamir").to_owned(),
@@ -169,10 +176,10 @@ fn on_wire(on: &Instance, status: seal::Status) -> v1::SealStatus {
     }
 }
 
-fn problem(known: Problem) -> v1::Problem {
+fn problem(problem: Problem) -> v1::Problem {
     v1::Problem {
-        kind: known.kind.to_owned(),
-        text: known.text,
-        since: Some(known.since.into()),
+        kind: problem.kind.to_owned(),
+        text: problem.text,
+        since: Some(problem.since.into()),
     }
 }

@@ -23,7 +23,7 @@ use crate::{
 /// known.
 pub(super) fn action(path: &str, verb: Verb) -> Result<UseSecrets, Error> {
     let text = match path.strip_suffix('/') {
-        Some(folder) if matches!(verb, Verb::List | Verb::Scan) => folder,
+        Some(directory) if matches!(verb, Verb::List | Verb::Scan) => directory,
         _ => path,
     };
     let path = Path::parse_logical(text);
@@ -53,13 +53,13 @@ fn run(
     page: Page<'_>,
 ) -> Result<Run, Error> {
     let target = Target::permitted(permit, path, verb, data)?;
-    Ok(target.run(permit, page, &mut SystemRandom, scope.answers)?)
+    Ok(target.run(permit, page, &mut SystemRandom, scope.external_results)?)
 }
 
 /// Implements a call on a logical path, given its data, its request ID and the conversion of its
 /// reply.
-macro_rules! on_paths {
-    ($($request:ident, $access:ident, $verb:ident, |$call:ident| $data:expr, $id:expr, |$reply:ident| $answer:expr
+macro_rules! path_calls {
+    ($($request:ident, $access:ident, $verb:ident, |$call:ident| $data:expr, $id:expr, |$reply:ident| $response:expr
         $(, { $($complete:tt)* })?;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::$access;
@@ -69,7 +69,7 @@ macro_rules! on_paths {
                 action(&self.path, Verb::$verb)
             }
 
-            fn unread_path(&self) -> &str {
+            fn fallback_path(&self) -> &str {
                 &self.path
             }
 
@@ -87,7 +87,7 @@ macro_rules! on_paths {
                 let at = (self.path.as_str(), Verb::$verb);
                 let run = run(permit, scope, at, $data, Page::default())?;
                 let $reply = run.reply;
-                Ok(Planned { txn: run.txn, answer: $answer })
+                Ok(Planned { txn: run.txn, response: $response })
             }
 
             /// Only reauthorizes, because planning again could repeat an external call.
@@ -110,7 +110,7 @@ macro_rules! on_paths {
     )*};
 }
 
-on_paths! {
+path_calls! {
     ReadRequest, Read, Read, |call| &call.data, |call| &call.request_id, |reply| read(reply), {
         fn complete(answer: &mut v1::ReadResponse, drawn: Vec<u8>) {
             answer.data = drawn;
@@ -127,12 +127,12 @@ on_paths! {
 
 fn read(reply: Reply) -> v1::ReadResponse {
     let lease = reply.lease.as_ref();
-    let duration_of_lease = lease.and_then(|lease| lease.ttl);
+    let lease_ttl = lease.and_then(|lease| lease.ttl);
     v1::ReadResponse {
         data: reply.data.to_vec(),
         deleted: reply.deleted,
         lease_id: lease.map_or_else(String::new, |lease| lease.id.text()),
-        lease_duration: duration_of_lease.or(reply.lease_duration).map(duration),
+        lease_duration: lease_ttl.or(reply.lease_duration).map(duration),
         renewable: lease.is_some_and(|lease| lease.renewable),
         warnings: reply.warnings,
     }
@@ -147,7 +147,7 @@ impl Call for v1::WriteRequest {
         action(&self.path, Verb::Write)
     }
 
-    fn unread_path(&self) -> &str {
+    fn fallback_path(&self) -> &str {
         &self.path
     }
 
@@ -164,7 +164,7 @@ impl Call for v1::WriteRequest {
         let run = run(permit, scope, at, &self.data, Page::default())?;
         Ok(Planned {
             txn: run.txn,
-            answer: written(run.reply),
+            response: write_response(run.reply),
         })
     }
 
@@ -177,12 +177,12 @@ impl Call for v1::WriteRequest {
         Some(log_in(scope, &target, &self.path))
     }
 
-    fn is_anywhere(&self, context: token::Context<'_>) -> bool {
-        Target::is_anywhere(context, &self.path)
+    fn runs_on_standby(&self, context: token::Context<'_>) -> bool {
+        Target::runs_on_standby(context, &self.path)
     }
 
-    fn complete(answer: &mut v1::WriteResponse, drawn: Vec<u8>) {
-        answer.data = drawn;
+    fn complete(response: &mut v1::WriteResponse, generated: Vec<u8>) {
+        response.data = generated;
     }
 
     /// The first attempt may have created the entry, so a retry is allowed by the permission for
@@ -191,7 +191,7 @@ impl Call for v1::WriteRequest {
         let (context, caller) = (scope.context, scope.caller);
         let target = Target::find(context, caller, &self.path, Verb::Write, &self.data)?;
         let context = token::Context {
-            sent: &target,
+            parameters: &target,
             ..context
         };
         let allowed = allowed(context, caller, target.repeated_actions())?;
@@ -211,7 +211,7 @@ impl Call for v1::WriteRequest {
     }
 }
 
-fn written(reply: Reply) -> v1::WriteResponse {
+fn write_response(reply: Reply) -> v1::WriteResponse {
     let lease = reply.lease.as_ref();
     v1::WriteResponse {
         lease_id: lease.map_or_else(String::new, |lease| lease.id.text()),
@@ -231,20 +231,21 @@ pub(super) fn log_in(
     target: &Target<'_>,
     path: &str,
 ) -> Result<Planned<v1::WriteResponse>, Error> {
-    let mut run = target.run_unauthenticated(scope.context, &mut SystemRandom, scope.answers)?;
+    let mut run =
+        target.run_unauthenticated(scope.context, &mut SystemRandom, scope.external_results)?;
     let login = run.reply.login.take();
     let mut planned = Planned {
         txn: run.txn,
-        answer: written(run.reply),
+        response: write_response(run.reply),
     };
     if let Some(Login {
         alias,
-        terms,
+        token_params: terms,
         renewal,
     }) = login
     {
         let mount = target.mount().ok_or(TokenError::InvalidToken)?;
-        let made = token::login(
+        let issued = token::login(
             scope.context,
             mount,
             path,
@@ -253,7 +254,7 @@ pub(super) fn log_in(
             renewal,
             &mut SystemRandom,
         );
-        if matches!(made, Err(TokenError::WrongCredentials)) {
+        if matches!(issued, Err(TokenError::WrongCredentials)) {
             // Only log the cause. Returning it would confirm that the credentials were correct.
             tracing::info!(
                 accessor = mount.accessor,
@@ -261,12 +262,12 @@ pub(super) fn log_in(
                  the entity is disabled"
             );
         }
-        let made = made.map_err(|error| target.worded(error))?;
-        planned.txn.append(made.txn);
-        planned.answer.auth = Some(v1::Auth {
-            client_token: made.response.id.expose().to_owned(),
-            warnings: made.response.warnings,
-            ..auth(&made.response.info)
+        let issued = issued.map_err(|error| target.login_error(error))?;
+        planned.txn.append(issued.txn);
+        planned.response.auth = Some(v1::Auth {
+            client_token: issued.response.id.expose().to_owned(),
+            warnings: issued.response.warnings,
+            ..auth(&issued.response.info)
         });
     }
     Ok(planned)
@@ -283,7 +284,7 @@ macro_rules! lists {
                 action(&self.path, Verb::$verb)
             }
 
-            fn unread_path(&self) -> &str {
+            fn fallback_path(&self) -> &str {
                 &self.path
             }
 
@@ -302,14 +303,14 @@ macro_rules! lists {
                 };
                 let at = (self.path.as_str(), Verb::$verb);
                 let reply = run(permit, scope, at, &[], page)?.reply;
-                Ok(Planned::answer(v1::$response {
+                Ok(Planned::read_only(v1::$response {
                     keys: reply.keys,
                     next_page_token: reply.next_page,
                     warnings: reply.warnings,
                 }))
             }
 
-            pages_of!(keys, String::clone);
+            pagination!(keys, String::clone);
         }
     )*};
 }

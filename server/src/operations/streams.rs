@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 use tenure_core::{
-    event::{self, WatchLeases, Watched},
-    lease::RenewNothing,
+    event::{self, WatchFilter, WatchLeases},
+    lease::RenewMalformedLease,
     policy::Operation,
-    state::{About, Event, EventKind, Txn},
+    state::{Event, EventKind, EventSubject, Txn},
     token::{self, Action, Permit, RequiredAccess, authorize},
     types::{
         Accessor,
@@ -19,17 +19,17 @@ use tenure_proto::v1;
 use tonic::Code;
 use zeroize::Zeroizing;
 
-use super::{Method, Served, convert::timestamp, lease::prefix};
+use super::{MethodHandler, Served, convert::timestamp, lease::prefix};
 use crate::{
     error::Error,
     pipeline::{
-        Access, Answer, AnyCall, Call, CallKind, CallParameters, ListOptions, Permitted, Planned,
-        Scope,
+        Access, AnyCall, AuthorizedCall, Call, CallKind, CallParameters, CallResponse, ListOptions,
+        Planned, Scope,
     },
 };
 
 impl Call for v1::WatchRequest {
-    const ACCESS: Access = Access::Here;
+    const ACCESS: Access = Access::Local;
     type Action = WatchLeases;
 
     fn action(&self) -> Result<WatchLeases, Error> {
@@ -42,21 +42,21 @@ impl Call for v1::WatchRequest {
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         if !self.tokens.is_empty() && (self.payloads || !self.accessor.is_empty()) {
-            let problem = "tokens: cannot be combined with `accessor` or `payloads`";
-            return Err(Error::invalid_argument(problem));
+            let message = "tokens: cannot be combined with `accessor` or `payloads`";
+            return Err(Error::invalid_argument(message));
         }
         if self.tokens.len() > WATCH_TOKENS_MAX {
             return Err(Error::invalid_argument(format!(
                 "tokens: a watch may name at most {WATCH_TOKENS_MAX}"
             )));
         }
-        if has_twice(&self.tokens) {
+        if has_duplicates(&self.tokens) {
             // A duplicate costs as much as a distinct token.
             return Err(Error::invalid_argument(
                 "tokens: must not contain duplicates",
             ));
         }
-        Watched::open(permit)?;
+        WatchFilter::open(permit)?;
         let view = scope.context.view;
         let revision = match self.start_revision {
             None => view.revision(),
@@ -73,16 +73,16 @@ impl Call for v1::WatchRequest {
         if revision > view.revision() {
             return Err(Error::compacted(view.revision() + 1));
         }
-        Ok(Planned::answer(v1::WatchResponse {
+        Ok(Planned::read_only(v1::WatchResponse {
             revision,
             ..v1::WatchResponse::default()
         }))
     }
 }
 
-fn has_twice(tokens: &[String]) -> bool {
-    let different: BTreeSet<&str> = tokens.iter().map(String::as_str).collect();
-    different.len() < tokens.len()
+fn has_duplicates(tokens: &[String]) -> bool {
+    let distinct: BTreeSet<&str> = tokens.iter().map(String::as_str).collect();
+    distinct.len() < tokens.len()
 }
 
 /// Returns the action that a watch request needs.
@@ -111,11 +111,11 @@ impl AnyCall for v1::KeepAliveRequest {
     }
 
     fn path(&self) -> String {
-        RenewNothing.required_access().path.into_owned()
+        RenewMalformedLease.required_access().path.into_owned()
     }
 
     fn operation(&self) -> Option<Operation> {
-        Some(RenewNothing.required_access().operation)
+        Some(RenewMalformedLease.required_access().operation)
     }
 
     fn encode(&self) -> Zeroizing<Vec<u8>> {
@@ -126,11 +126,11 @@ impl AnyCall for v1::KeepAliveRequest {
         Message::encoded_len(self)
     }
 
-    fn no_answer(&self) -> Answer {
-        Answer::new(v1::KeepAliveResponse::default())
+    fn default_response(&self) -> CallResponse {
+        CallResponse::new(v1::KeepAliveResponse::default())
     }
 
-    fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn Permitted + 'a>, Error> {
+    fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn AuthorizedCall + 'a>, Error> {
         if self.renewals.is_empty() || self.renewals.len() > LEASES_RENEWED_AT_ONCE_MAX {
             return Err(Error::invalid_argument(format!(
                 "renewals: a message must have 1 to {LEASES_RENEWED_AT_ONCE_MAX}"
@@ -141,20 +141,20 @@ impl AnyCall for v1::KeepAliveRequest {
 }
 
 impl Served for v1::KeepAliveRequest {
-    fn method() -> Method {
-        Method::Call(|body| Ok(Box::new(Self::decode(body)?)))
+    fn method() -> MethodHandler {
+        MethodHandler::Call(|body| Ok(Box::new(Self::decode(body)?)))
     }
 }
 
 struct Renewals<'a>(&'a v1::KeepAliveRequest, Scope<'a>);
 
-impl Permitted for Renewals<'_> {
+impl AuthorizedCall for Renewals<'_> {
     fn access(&self) -> RequiredAccess<'_> {
-        RenewNothing.required_access()
+        RenewMalformedLease.required_access()
     }
 
-    fn plan(&self, _options: &ListOptions) -> Result<Planned<Answer>, Error> {
-        let (mut txn, mut results, mut named) = (Txn::default(), Vec::new(), BTreeSet::new());
+    fn plan(&self, _options: &ListOptions) -> Result<Planned<CallResponse>, Error> {
+        let (mut txn, mut results, mut seen) = (Txn::default(), Vec::new(), BTreeSet::new());
         let (mut bytes, mut denied) = (0, None);
         for renewal in &self.0.renewals {
             let id = renewal.lease_id.as_str();
@@ -162,7 +162,7 @@ impl Permitted for Renewals<'_> {
                 let message = "not attempted because earlier leases in the message filled the commit; \
                      send it again";
                 Err(Error::new(Code::ResourceExhausted, "NOT_TRIED", message))
-            } else if named.insert(id) {
+            } else if seen.insert(id) {
                 renew(&self.1, renewal)
             } else {
                 Err(Error::invalid_argument(
@@ -173,9 +173,9 @@ impl Permitted for Renewals<'_> {
                 Ok(renewed) => {
                     bytes += renewed.txn.size_bytes();
                     txn.append(renewed.txn);
-                    renewed.answer
+                    renewed.response
                 }
-                Err(error) if is_of_the_lease(&error) => {
+                Err(error) if is_lease_error(&error) => {
                     let result = v1::LeaseRenewed {
                         lease_id: id.to_owned(),
                         reason: error.reason.to_owned(),
@@ -193,16 +193,19 @@ impl Permitted for Renewals<'_> {
         {
             return Err(denied);
         }
-        let answer = Answer::new(v1::KeepAliveResponse {
+        let answer = CallResponse::new(v1::KeepAliveResponse {
             results,
             tokens: Vec::new(),
         });
-        Ok(Planned { txn, answer })
+        Ok(Planned {
+            txn,
+            response: answer,
+        })
     }
 }
 
 /// Returns whether an error concerns one lease, as opposed to the caller or the node.
-fn is_of_the_lease(error: &Error) -> bool {
+fn is_lease_error(error: &Error) -> bool {
     // The other leases' credentials may be in a different external system.
     error.reason == "SYSTEM_UNREACHABLE"
         || matches!(
@@ -219,36 +222,36 @@ fn renew(
     scope: &Scope<'_>,
     renewal: &v1::LeaseRenewal,
 ) -> Result<Planned<v1::LeaseRenewed>, Error> {
-    let alone = v1::RenewLeaseRequest {
+    let request = v1::RenewLeaseRequest {
         lease_id: renewal.lease_id.clone(),
         increment: renewal.increment,
     };
-    let sent = CallParameters::new(&alone, None);
+    let parameters = CallParameters::new(&request, None);
     let context = token::Context {
-        sent: &sent,
+        parameters: &parameters,
         ..scope.context
     };
     let scope = Scope { context, ..*scope };
-    if let Err(error) = alone.action() {
-        authorize(context, scope.caller, RenewNothing)?;
+    if let Err(error) = request.action() {
+        authorize(context, scope.caller, RenewMalformedLease)?;
         return Err(error);
     }
-    let permit = Call::authorize(&alone, &scope)?;
-    let renewed = alone.plan(&permit, &scope)?;
+    let permit = Call::authorize(&request, &scope)?;
+    let renewed = request.plan(&permit, &scope)?;
     Ok(Planned {
         txn: renewed.txn,
-        answer: v1::LeaseRenewed {
-            lease_id: renewed.answer.lease_id,
-            lease_duration: renewed.answer.lease_duration,
-            expire_time: renewed.answer.expire_time,
-            warnings: renewed.answer.warnings,
+        response: v1::LeaseRenewed {
+            lease_id: renewed.response.lease_id,
+            lease_duration: renewed.response.lease_duration,
+            expire_time: renewed.response.expire_time,
+            warnings: renewed.response.warnings,
             ..v1::LeaseRenewed::default()
         },
     })
 }
 
 /// Converts an event to its protobuf form.
-pub fn event_on_wire(event: &Event, revision: u64) -> v1::LeaseEvent {
+pub fn event_to_proto(event: &Event, revision: u64) -> v1::LeaseEvent {
     use v1::lease_event::Subject;
     let kind = match event.kind {
         EventKind::Granted => v1::LeaseEventKind::Granted,
@@ -256,10 +259,10 @@ pub fn event_on_wire(event: &Event, revision: u64) -> v1::LeaseEvent {
         EventKind::Expired => v1::LeaseEventKind::Expired,
         EventKind::Revoked => v1::LeaseEventKind::Revoked,
     };
-    let subject = match &event.about {
-        About::Lease(id) => Subject::LeaseId(id.text()),
-        About::Prefix(path) => Subject::Prefix(path.as_str().to_owned()),
-        About::Token(accessor) => Subject::TokenAccessor(accessor.as_str().to_owned()),
+    let subject = match &event.subject {
+        EventSubject::Lease(id) => Subject::LeaseId(id.text()),
+        EventSubject::Prefix(path) => Subject::Prefix(path.as_str().to_owned()),
+        EventSubject::Token(accessor) => Subject::TokenAccessor(accessor.as_str().to_owned()),
     };
     v1::LeaseEvent {
         kind: kind.into(),
@@ -280,14 +283,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_that_is_named_twice_is_found() {
-        for (tokens, is_refused) in [
+    fn duplicate_tokens_are_detected() {
+        for (tokens, expected) in [
             (&[][..], false),
             (&["a", "b", "c"], false),
             (&["a", "b", "a"], true),
         ] {
             let tokens: Vec<String> = tokens.iter().map(|&token| token.to_owned()).collect();
-            assert_eq!(has_twice(&tokens), is_refused, "{tokens:?}");
+            assert_eq!(has_duplicates(&tokens), expected, "{tokens:?}");
         }
     }
 }

@@ -5,8 +5,8 @@ use std::num::NonZeroU32;
 use tenure_core::{
     barrier::AccessorHash,
     token::{
-        self, Create, CreatePath, CreateRequest, Filter, ListTokens, Lookup, Permit, Place, Renew,
-        Revoke, RevokeOrphan, Target, TokenInfo, TokenParams,
+        self, Create, CreatePath, CreateRequest, ListTokens, Lookup, Permit, Renew, Revoke,
+        RevokeOrphan, TokenFilter, TokenInfo, TokenParams, TokenTarget, TreePosition,
     },
     types::{Accessor, Meta, PolicyName, PolicySet, TokenId, TtlRequest, UnixMillis},
 };
@@ -45,7 +45,7 @@ impl Call for v1::CreateTokenRequest {
         };
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::CreateTokenResponse { auth: Some(auth) },
+            response: v1::CreateTokenResponse { auth: Some(auth) },
         })
     }
 
@@ -107,7 +107,7 @@ macro_rules! lookup {
             type Action = Lookup;
 
             fn action(&self) -> Result<Lookup, Error> {
-                let target: fn(&Self) -> Result<Target, Error> = $target;
+                let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
                 target(self).map(Lookup)
             }
 
@@ -117,7 +117,7 @@ macro_rules! lookup {
                 _scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
                 let token = Some(info(token::lookup(permit)?));
-                Ok(Planned::answer(v1::$response { token }))
+                Ok(Planned::read_only(v1::$response { token }))
             }
         }
     )*};
@@ -125,7 +125,7 @@ macro_rules! lookup {
 
 lookup! {
     LookupTokenRequest -> LookupTokenResponse: |call| by_id(&call.token);
-    LookupSelfRequest -> LookupSelfResponse: |_| Ok(Target::Caller);
+    LookupSelfRequest -> LookupSelfResponse: |_| Ok(TokenTarget::Caller);
     LookupAccessorRequest -> LookupAccessorResponse:
         |call| by_accessor(&call.accessor);
 }
@@ -138,7 +138,7 @@ macro_rules! renew {
             type Action = Renew;
 
             fn action(&self) -> Result<Renew, Error> {
-                let target: fn(&Self) -> Result<Target, Error> = $target;
+                let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
                 let increment: TtlRequest = ttl("increment", self.increment.as_ref())?;
                 Ok(Renew(target(self)?, increment))
             }
@@ -148,7 +148,7 @@ macro_rules! renew {
                 permit: &Permit<'_, Renew>,
                 scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                let verdict = judge_login(permit, scope)?;
+                let verdict = renew_login(permit, scope)?;
                 let plan = token::renew(permit, verdict, &mut SystemRandom)?;
                 let renewed = plan.response;
                 let id = renewed.info.id.as_ref().map(|id| id.expose().to_owned());
@@ -159,7 +159,7 @@ macro_rules! renew {
                 };
                 Ok(Planned {
                     txn: plan.txn,
-                    answer: v1::$response { auth: Some(auth) },
+                    response: v1::$response { auth: Some(auth) },
                 })
             }
         }
@@ -168,38 +168,38 @@ macro_rules! renew {
 
 renew! {
     RenewTokenRequest -> RenewTokenResponse: |call| by_id(&call.token);
-    RenewSelfRequest -> RenewSelfResponse: |_| Ok(Target::Caller);
+    RenewSelfRequest -> RenewSelfResponse: |_| Ok(TokenTarget::Caller);
     RenewAccessorRequest -> RenewAccessorResponse:
         |call| by_accessor(&call.accessor);
 }
 
 /// Returns the current token settings from the auth method that issued the token, or `None` if it
 /// did not come from a login.
-fn judge_login(
+fn renew_login(
     permit: &Permit<'_, Renew>,
     scope: &Scope<'_>,
 ) -> Result<Option<TokenParams>, Error> {
-    let Some(login) = token::login_of(permit)? else {
+    let Some(login) = token::login_to_renew(permit)? else {
         return Ok(None);
     };
     let random = &mut SystemRandom;
-    Ok(tenure_backends::judge_login(
+    Ok(tenure_backends::renew_login(
         permit.context(),
         &login,
         random,
-        scope.answers,
+        scope.external_results,
     )?)
 }
 
 /// Implements a token revocation call.
 macro_rules! revoke {
-    ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr, $answer:expr;)*) => {$(
+    ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr, $build:expr;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Write;
             type Action = $action;
 
             fn action(&self) -> Result<$action, Error> {
-                let target: fn(&Self) -> Result<Target, Error> = $target;
+                let target: fn(&Self) -> Result<TokenTarget, Error> = $target;
                 target(self).map($action)
             }
 
@@ -208,11 +208,11 @@ macro_rules! revoke {
                 permit: &Permit<'_, $action>,
                 _scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                let answer: fn(Vec<String>) -> v1::$response = $answer;
+                let response: fn(Vec<String>) -> v1::$response = $build;
                 let plan = token::$rule(permit, &mut SystemRandom)?;
                 Ok(Planned {
                     txn: plan.txn,
-                    answer: answer(plan.response.warnings),
+                    response: response(plan.response.warnings),
                 })
             }
         }
@@ -224,7 +224,7 @@ revoke! {
         revoke, Revoke, |call| by_id(&call.token),
         |warnings| v1::RevokeTokenResponse { warnings };
     RevokeSelfRequest -> RevokeSelfResponse:
-        revoke, Revoke, |_| Ok(Target::Caller), |warnings| v1::RevokeSelfResponse { warnings };
+        revoke, Revoke, |_| Ok(TokenTarget::Caller), |warnings| v1::RevokeSelfResponse { warnings };
     RevokeOrphanRequest -> RevokeOrphanResponse:
         revoke_orphan, RevokeOrphan, |call| by_id(&call.token),
         |warnings| v1::RevokeOrphanResponse { warnings };
@@ -247,18 +247,18 @@ impl Call for v1::ListAccessorsRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         if !self.ancestor.is_empty() {
-            return Ok(Planned::answer(tree(self, permit)?));
+            return Ok(Planned::read_only(tree(self, permit)?));
         }
         let after = page_start(&self.page_token, AccessorHash::from_slice)?;
         let limit = page_rows(self.page_size);
         let page = token::list(permit, &filter(self)?, after.as_ref(), limit)?;
-        Ok(Planned::answer(v1::ListAccessorsResponse {
+        Ok(Planned::read_only(v1::ListAccessorsResponse {
             tokens: page.tokens.into_iter().map(summary).collect(),
             next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
         }))
     }
 
-    pages_of!(tokens, |token| token.accessor.clone());
+    pagination!(tokens, |token| token.accessor.clone());
 
     /// A full list has only the accessors, as in Vault and OpenBao.
     fn reduce(&self, page: &mut Self::Answer) {
@@ -276,11 +276,11 @@ fn tree(
     call: &v1::ListAccessorsRequest,
     permit: &Permit<'_, ListTokens>,
 ) -> Result<v1::ListAccessorsResponse, Error> {
-    let top = Accessor::parse(&call.ancestor)
+    let root = Accessor::parse(&call.ancestor)
         .ok_or_else(|| Error::invalid_argument("ancestor: invalid accessor"))?;
-    let after = page_start(&call.page_token, Place::from_slice)?;
+    let after = page_start(&call.page_token, TreePosition::from_slice)?;
     let limit = page_rows(call.page_size);
-    let page = token::tree(permit, &top, &filter(call)?, after, limit)?;
+    let page = token::tree(permit, &root, &filter(call)?, after, limit)?;
     let next = page.next.map(|next| next.to_bytes());
     Ok(v1::ListAccessorsResponse {
         tokens: page.tokens.into_iter().map(summary).collect(),
@@ -288,7 +288,7 @@ fn tree(
     })
 }
 
-fn filter(call: &v1::ListAccessorsRequest) -> Result<Filter, Error> {
+fn filter(call: &v1::ListAccessorsRequest) -> Result<TokenFilter, Error> {
     let role = match call.role.as_str() {
         "" => None,
         role => Some(role_name("role", role)?),
@@ -300,25 +300,29 @@ fn filter(call: &v1::ListAccessorsRequest) -> Result<Filter, Error> {
                 .map_err(|error| Error::invalid_argument(format!("policy: {error}")))?,
         ),
     };
-    let before = call.expires_before.as_ref().map(moment).transpose()?;
-    Ok(Filter {
+    let before = call
+        .expires_before
+        .as_ref()
+        .map(to_unix_millis)
+        .transpose()?;
+    Ok(TokenFilter {
         role,
         policy,
         name_prefix: call.display_name_prefix.clone(),
         orphan: call.orphan,
-        ends_before: before,
+        expires_before: before,
     })
 }
 
 /// Converts a timestamp, clamping times before the epoch to the epoch.
-fn moment(at: &prost_types::Timestamp) -> Result<UnixMillis, Error> {
-    let wrong = || Error::invalid_argument("expires_before: invalid timestamp");
-    let seconds = u64::try_from(at.seconds.max(0)).map_err(|_| wrong())?;
-    let ms = u64::try_from(at.nanos).map_err(|_| wrong())? / 1_000_000;
+fn to_unix_millis(at: &prost_types::Timestamp) -> Result<UnixMillis, Error> {
+    let invalid = || Error::invalid_argument("expires_before: invalid timestamp");
+    let seconds = u64::try_from(at.seconds.max(0)).map_err(|_| invalid())?;
+    let ms = u64::try_from(at.nanos).map_err(|_| invalid())? / 1_000_000;
     let ms = seconds
         .checked_mul(1_000)
         .and_then(|all| all.checked_add(ms));
-    ms.map(UnixMillis::new).ok_or_else(wrong)
+    ms.map(UnixMillis::new).ok_or_else(invalid)
 }
 
 fn accessor(accessor: Option<&Accessor>) -> String {
@@ -337,23 +341,23 @@ fn kind(info: &TokenInfo) -> i32 {
     }
 }
 
-pub(super) fn by_id(text: &str) -> Result<Target, Error> {
+pub(super) fn by_id(text: &str) -> Result<TokenTarget, Error> {
     if text.is_empty() {
         return Err(Error::invalid_argument("token: is required"));
     }
     // Any caller may learn that a token is malformed, since that reveals nothing about which tokens
     // exist.
     TokenId::parse(text)
-        .map(Target::Id)
+        .map(TokenTarget::Id)
         .map_err(|_| Error::invalid_argument("token: bad token"))
 }
 
-pub(super) fn by_accessor(text: &str) -> Result<Target, Error> {
+pub(super) fn by_accessor(text: &str) -> Result<TokenTarget, Error> {
     if text.is_empty() {
         return Err(Error::invalid_argument("accessor: is required"));
     }
     Accessor::parse(text)
-        .map(Target::Accessor)
+        .map(TokenTarget::Accessor)
         .ok_or_else(|| Error::invalid_argument("accessor: invalid accessor"))
 }
 
@@ -418,7 +422,7 @@ fn info(info: TokenInfo) -> v1::TokenInfo {
         renewable: info.renewable,
         entity_id: entity_id(&info),
         role: role(&info),
-        bound_cidrs: info.bound_cidrs.texts().collect(),
+        bound_cidrs: info.bound_cidrs.to_strings().collect(),
         creation_time: Some(timestamp(info.creation_time)),
         issue_time: Some(timestamp(info.creation_time)),
         last_renewal_time: info.last_renewal.map(timestamp),

@@ -41,7 +41,7 @@ impl Call for v1::WriteTokenRoleRequest {
         let plan = token::write_role(permit, name, change(self)?, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::WriteTokenRoleResponse {},
+            response: v1::WriteTokenRoleResponse {},
         })
     }
 }
@@ -60,8 +60,8 @@ impl Call for v1::ReadTokenRoleRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let name = role_name("name", &self.name)?;
-        let role = Some(shown(token::read_role(permit, &name)?));
-        Ok(Planned::answer(v1::ReadTokenRoleResponse { role }))
+        let role = Some(role_to_proto(token::read_role(permit, &name)?));
+        Ok(Planned::read_only(v1::ReadTokenRoleResponse { role }))
     }
 }
 
@@ -82,7 +82,7 @@ impl Call for v1::DeleteTokenRoleRequest {
         let plan = token::delete_role(permit, &name)?;
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::DeleteTokenRoleResponse {},
+            response: v1::DeleteTokenRoleResponse {},
         })
     }
 }
@@ -103,13 +103,13 @@ impl Call for v1::ListTokenRolesRequest {
         let after = page_start(&self.page_token, NameHash::from_slice)?;
         let page = token::list_roles(permit, after.as_ref(), page_rows(self.page_size))?;
         let names = page.names.iter().map(|name| name.as_str().to_owned());
-        Ok(Planned::answer(v1::ListTokenRolesResponse {
+        Ok(Planned::read_only(v1::ListTokenRolesResponse {
             names: names.collect(),
             next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
         }))
     }
 
-    pages_of!(names, String::clone);
+    pagination!(names, String::clone);
 }
 
 /// Parses a role name.
@@ -125,11 +125,11 @@ pub(super) fn cidrs(field: &str, texts: &[String]) -> Result<Cidrs, Error> {
 
 fn change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
     let time = |field: &str, time: &Option<prost_types::Duration>| {
-        let asked = time
+        let requested = time
             .as_ref()
             .map(|time| ttl(field, Some(time)))
             .transpose()?;
-        Ok::<_, Error>(asked.map(|asked| asked.asked()))
+        Ok::<_, Error>(requested.map(|requested| requested.requested()))
     };
     let suffix = match call.path_suffix.as_deref() {
         None => None,
@@ -191,7 +191,7 @@ pub(super) fn token_type(kind: RoleTokenType) -> v1::RoleTokenType {
     }
 }
 
-fn shown(role: TokenRoleRecord) -> v1::TokenRole {
+fn role_to_proto(role: TokenRoleRecord) -> v1::TokenRole {
     let names = |names: &[PolicyName]| names.iter().map(|name| name.as_str().into()).collect();
     v1::TokenRole {
         name: role.name.as_str().to_owned(),
@@ -207,7 +207,7 @@ fn shown(role: TokenRoleRecord) -> v1::TokenRole {
         period: role.period.map(duration),
         explicit_max_ttl: role.explicit_max_ttl.map(duration),
         num_uses: role.num_uses.map(NonZeroU32::get),
-        bound_cidrs: role.bound_cidrs.texts().collect(),
+        bound_cidrs: role.bound_cidrs.to_strings().collect(),
         token_type: token_type(role.token_type).into(),
         no_default_policy: role.no_default_policy,
     }

@@ -6,7 +6,7 @@ use tenure_core::{
     policy::{Parameters, RequestParameters},
     token::{Context, Permit, authorize_with},
     types::TokenId,
-    wrapping::{self, UseWrapping},
+    wrapping::{self, WrappingAction},
 };
 use tenure_proto::v1;
 
@@ -15,15 +15,15 @@ use crate::{
     error::Error,
     pipeline::{
         Access, Call, Planned, Scope, UnauthenticatedScope,
-        wrap::{WRAP_TTL, out_of_cubbyhole, wrap_info},
+        wrap::{WRAP_TTL, from_cubbyhole, wrap_info},
     },
     random::SystemRandom,
 };
 
 /// The data to wrap, as parameter constraints see it.
-struct Given<'a>(&'a [u8]);
+struct WrapData<'a>(&'a [u8]);
 
-impl Given<'_> {
+impl WrapData<'_> {
     /// Returns the fields, or `None` if the data is not a JSON object.
     fn fields(&self) -> Option<Parameters<'_>> {
         match std::str::from_utf8(self.0).ok()? {
@@ -33,7 +33,7 @@ impl Given<'_> {
     }
 }
 
-impl RequestParameters for Given<'_> {
+impl RequestParameters for WrapData<'_> {
     fn parameters(&self) -> Parameters<'_> {
         self.fields().unwrap_or_else(Parameters::unreadable)
     }
@@ -42,47 +42,52 @@ impl RequestParameters for Given<'_> {
 impl Call for v1::WrapRequest {
     /// This call only reads. The write happens when the pipeline wraps its response.
     const ACCESS: Access = Access::Read;
-    type Action = UseWrapping;
+    type Action = WrappingAction;
 
     fn data(&self) -> Option<&[u8]> {
         Some(&self.data)
     }
 
-    fn action(&self) -> Result<UseWrapping, Error> {
-        Ok(UseWrapping::Wrap)
+    fn action(&self) -> Result<WrappingAction, Error> {
+        Ok(WrappingAction::Wrap)
     }
 
-    fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, UseWrapping>, Error> {
-        let sent = Given(&self.data);
-        let permit = authorize_with(scope.context, scope.caller, UseWrapping::Wrap, &sent);
+    fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, WrappingAction>, Error> {
+        let parameters = WrapData(&self.data);
+        let permit = authorize_with(
+            scope.context,
+            scope.caller,
+            WrappingAction::Wrap,
+            &parameters,
+        );
         Ok(permit?)
     }
 
     fn plan(
         &self,
-        permit: &Permit<'_, UseWrapping>,
+        permit: &Permit<'_, WrappingAction>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         if permit.context().wrap_ttl.is_none() {
             let message = format!("{WRAP_TTL}: is required, to set the wrapping token's TTL");
             return Err(Error::invalid_argument(message));
         }
-        if Given(&self.data).fields().is_none() {
+        if WrapData(&self.data).fields().is_none() {
             return Err(Error::invalid_argument("data: must be a JSON object"));
         }
         let data = match self.data.as_slice() {
             [] => b"{}".to_vec(),
             data => data.to_vec(),
         };
-        Ok(Planned::answer(v1::WrapResponse { data }))
+        Ok(Planned::read_only(v1::WrapResponse { data }))
     }
 }
 
 /// Returns the caller's token if it is the wrapping token. Returns `None` if the caller has no
 /// token, or names a different one, which needs authorization.
 fn own<'a>(named: &str, scope: &UnauthenticatedScope<'a>) -> Option<&'a TokenId> {
-    let is_it = |shown: &&TokenId| named.is_empty() || named == shown.expose();
-    scope.token.filter(is_it)
+    let matches_named = |presented: &&TokenId| named.is_empty() || named == presented.expose();
+    scope.token.filter(matches_named)
 }
 
 /// Parses a wrapping token. A malformed one gets the same error as any other invalid wrapping
@@ -93,10 +98,10 @@ fn named(token: &str) -> Result<TokenId, Error> {
 
 fn unwrap(context: Context<'_>, token: &TokenId) -> Result<Planned<v1::UnwrapResponse>, Error> {
     let plan = wrapping::unwrap(context, token, &mut SystemRandom)?;
-    let response = out_of_cubbyhole(&plan.response)?.to_vec();
+    let response = from_cubbyhole(&plan.response)?.to_vec();
     Ok(Planned {
         txn: plan.txn,
-        answer: v1::UnwrapResponse { response },
+        response: v1::UnwrapResponse { response },
     })
 }
 
@@ -105,7 +110,7 @@ fn rewrap(context: Context<'_>, token: &TokenId) -> Result<Planned<v1::RewrapRes
     let wrap_info = Some(wrap_info(plan.response));
     Ok(Planned {
         txn: plan.txn,
-        answer: v1::RewrapResponse { wrap_info },
+        response: v1::RewrapResponse { wrap_info },
     })
 }
 
@@ -114,7 +119,7 @@ fn lookup(
     token: &TokenId,
 ) -> Result<Planned<v1::LookupWrappingResponse>, Error> {
     let info = wrapping::lookup(context, token)?;
-    Ok(Planned::answer(v1::LookupWrappingResponse {
+    Ok(Planned::read_only(v1::LookupWrappingResponse {
         creation_path: info.creation_path,
         creation_time: Some(timestamp(info.creation_time)),
         creation_ttl: Some(duration(info.ttl)),
@@ -122,19 +127,19 @@ fn lookup(
 }
 
 /// Implements a call that acts on a wrapping token.
-macro_rules! on_tokens {
+macro_rules! wrapping_calls {
     ($($request:ident, $access:ident, $action:ident, $plan:ident;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::$access;
-            type Action = UseWrapping;
+            type Action = WrappingAction;
 
-            fn action(&self) -> Result<UseWrapping, Error> {
-                Ok(UseWrapping::$action)
+            fn action(&self) -> Result<WrappingAction, Error> {
+                Ok(WrappingAction::$action)
             }
 
             fn plan(
                 &self,
-                permit: &Permit<'_, UseWrapping>,
+                permit: &Permit<'_, WrappingAction>,
                 _scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
                 $plan(permit.context(), &named(&self.token)?)
@@ -150,7 +155,7 @@ macro_rules! on_tokens {
     )*};
 }
 
-on_tokens! {
+wrapping_calls! {
     UnwrapRequest, Write, Unwrap, unwrap;
     RewrapRequest, Write, Rewrap, rewrap;
 }
@@ -158,10 +163,10 @@ on_tokens! {
 /// Anyone who holds a wrapping token may look it up, with or without a token of their own.
 impl Call for v1::LookupWrappingRequest {
     const ACCESS: Access = Access::Read;
-    type Action = UseWrapping;
+    type Action = WrappingAction;
 
-    fn action(&self) -> Result<UseWrapping, Error> {
-        Ok(UseWrapping::Lookup)
+    fn action(&self) -> Result<WrappingAction, Error> {
+        Ok(WrappingAction::Lookup)
     }
 
     fn plan_unauthenticated(

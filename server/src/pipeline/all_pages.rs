@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Removes from a page the names that policies hide.
-pub(super) type Show<'a, C> = dyn Fn(&mut <C as Rpc>::Answer) -> Result<(), Error> + 'a;
+pub(super) type NameFilter<'a, C> = dyn Fn(&mut <C as Rpc>::Answer) -> Result<(), Error> + 'a;
 
 /// Plans all pages of a list call, and returns the requested window. Hidden names do not count
 /// against the limit, so a short result is always the last one.
@@ -32,16 +32,16 @@ pub(super) type Show<'a, C> = dyn Fn(&mut <C as Rpc>::Answer) -> Result<(), Erro
 pub(super) fn plan<C: Call>(
     call: &C,
     window: &ListWindow,
-    show: &Show<'_, C>,
+    filter: &NameFilter<'_, C>,
     permit: &Permit<'_, C::Action>,
     scope: &Scope<'_>,
 ) -> Result<Planned<C::Answer>, Error> {
     let mut planned = call.plan_reduced(permit, scope)?;
-    call.reduce(&mut planned.answer);
-    show(&mut planned.answer)?;
-    let mut next = call.next_page(&planned.answer);
+    call.reduce(&mut planned.response);
+    filter(&mut planned.response)?;
+    let mut next = call.next_page(&planned.response);
     let mut rows = 0;
-    let mut bytes = shorten(call, window, &mut planned.answer, rows)?;
+    let mut bytes = trim_to_window(call, window, &mut planned.response, rows)?;
     // Rows beyond the window are dropped in batches, not after each page.
     let (rows_max, bytes_max) = match window.limit {
         None => (LIST_ROWS_MAX, LIST_BYTES_MAX),
@@ -51,10 +51,10 @@ pub(super) fn plan<C: Call>(
         }
     };
     for _ in 0..LIST_PAGES_MAX {
-        let Some(following) = next else {
-            shorten(call, window, &mut planned.answer, rows)?;
+        let Some(next_call) = next else {
+            trim_to_window(call, window, &mut planned.response, rows)?;
             if !window.is_all() {
-                call.keep(&mut planned.answer, window);
+                call.retain_window(&mut planned.response, window);
             }
             return Ok(planned);
         };
@@ -62,19 +62,19 @@ pub(super) fn plan<C: Call>(
             return Err(Error::deadline(Applied::No));
         }
         let mut page = run_blocking(|| {
-            let mut page = page(&following, scope)?;
+            let mut page = read_page(&next_call, scope)?;
             call.reduce(&mut page);
-            show(&mut page)?;
+            filter(&mut page)?;
             Ok::<_, Error>(page)
         })?;
-        next = following.next_page(&page);
-        bytes += shorten(call, window, &mut page, 0)?;
-        rows = C::append(&mut planned.answer, page);
+        next = next_call.next_page(&page);
+        bytes += trim_to_window(call, window, &mut page, 0)?;
+        rows = C::append(&mut planned.response, page);
         if rows > rows_max || bytes > bytes_max {
-            bytes = shorten(call, window, &mut planned.answer, rows)?;
+            bytes = trim_to_window(call, window, &mut planned.response, rows)?;
         }
     }
-    Err(too_many())
+    Err(too_many_rows())
 }
 
 /// Drops the rows outside the window, except the first one after it. Returns the remaining size in
@@ -82,24 +82,24 @@ pub(super) fn plan<C: Call>(
 ///
 /// # Errors
 /// The list still exceeds the row or size limit.
-fn shorten<C: Call>(
+fn trim_to_window<C: Call>(
     call: &C,
     window: &ListWindow,
-    answer: &mut C::Answer,
+    response: &mut C::Answer,
     rows: usize,
 ) -> Result<usize, Error> {
     if !window.is_all() {
-        call.keep(answer, &window.and_one_more());
+        call.retain_window(response, &window.with_lookahead());
     }
     let rows = rows.min(window.limit.unwrap_or(usize::MAX));
-    let bytes = answer.encoded_len();
+    let bytes = response.encoded_len();
     match rows > LIST_ROWS_MAX || bytes > LIST_BYTES_MAX {
-        true => Err(too_many()),
+        true => Err(too_many_rows()),
         false => Ok(bytes),
     }
 }
 
-fn too_many() -> Error {
+fn too_many_rows() -> Error {
     let message = format!(
         "list is too large: an HTTP list can return at most {LIST_ROWS_MAX} names and \
          {LIST_BYTES_MAX} bytes, and scan at most {} rows; paginate with `after` and \
@@ -111,8 +111,8 @@ fn too_many() -> Error {
 
 /// Reads one more page from the same state, outside the read set. No write depends on a list, and a
 /// read set of a million rows would be large.
-fn page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
-    let view = scope.context.view.again();
+fn read_page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
+    let view = scope.context.view.fork();
     let context = token::Context {
         view: &view,
         ..scope.context
@@ -120,7 +120,7 @@ fn page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
     let scope = Scope { context, ..*scope };
     let permit = call.authorize(&scope)?;
     call.plan_reduced(&permit, &scope)
-        .map(|planned| planned.answer)
+        .map(|planned| planned.response)
 }
 
 /// Runs blocking work, such as reading a long list, while this thread's other tasks move to another
@@ -136,7 +136,7 @@ pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
 mod tests {
     use std::time::Duration;
 
-    use tenure_backends::question::Answers;
+    use tenure_backends::external_call::ExternalCalls;
     use tenure_core::{
         barrier::{Barrier, Keyring},
         cache::Cache,
@@ -156,7 +156,7 @@ mod tests {
 
     impl Action for ListTests {
         fn required_access(&self) -> RequiredAccess<'_> {
-            RequiredAccess::new(Operation::List, "test").of_everybody()
+            RequiredAccess::new(Operation::List, "test").allow_any_token()
         }
     }
 
@@ -191,17 +191,17 @@ mod tests {
                 0 => (LIST_BYTES_MAX >> 20) + 1,
                 _ => 1,
             };
-            Ok(Planned::answer("x".repeat(megabytes << 20)))
+            Ok(Planned::read_only("x".repeat(megabytes << 20)))
         }
 
-        fn next_page(&self, _answer: &String) -> Option<Self> {
+        fn next_page(&self, _response: &String) -> Option<Self> {
             let count = self.count.checked_sub(1).filter(|left| *left > 0)?;
             Some(Self { count })
         }
 
-        fn append(answer: &mut String, page: String) -> usize {
-            answer.push_str(&page);
-            answer.len() >> 20
+        fn append(response: &mut String, page: String) -> usize {
+            response.push_str(&page);
+            response.len() >> 20
         }
     }
 
@@ -238,35 +238,35 @@ mod tests {
         ) -> Result<Planned<v1::ListResponse>, Error> {
             let end = self.count.min(self.from + PAGE_ROWS_MAX as u64);
             let names = (self.from..end).map(|n| format!("n{:07}", n * STEP % self.count));
-            Ok(Planned::answer(v1::ListResponse {
+            Ok(Planned::read_only(v1::ListResponse {
                 keys: names.collect(),
                 next_page_token: end.to_string(),
                 warnings: Vec::new(),
             }))
         }
 
-        fn next_page(&self, answer: &v1::ListResponse) -> Option<Self> {
-            let from = answer.next_page_token.parse().ok()?;
+        fn next_page(&self, response: &v1::ListResponse) -> Option<Self> {
+            let from = response.next_page_token.parse().ok()?;
             (from < self.count).then(|| Self {
                 from,
                 ..self.clone()
             })
         }
 
-        fn keep(&self, answer: &mut v1::ListResponse, window: &ListWindow) {
-            answer.next_page_token = window.keep(&mut answer.keys, String::clone);
+        fn retain_window(&self, response: &mut v1::ListResponse, window: &ListWindow) {
+            response.next_page_token = window.apply(&mut response.keys, String::clone);
         }
 
-        fn append(answer: &mut v1::ListResponse, page: v1::ListResponse) -> usize {
-            answer.keys.extend(page.keys);
-            answer.next_page_token = page.next_page_token;
-            answer.keys.len()
+        fn append(response: &mut v1::ListResponse, page: v1::ListResponse) -> usize {
+            response.keys.extend(page.keys);
+            response.next_page_token = page.next_page_token;
+            response.keys.len()
         }
     }
 
     /// Resuming after the last name of each part returns every name once, however long the list is.
     #[test]
-    fn a_list_of_any_length_is_read_in_parts() {
+    fn long_list_can_be_read_in_parts() {
         with_scope(|scope| {
             let list = |count, after: Option<&str>, limit| {
                 let window = ListWindow {
@@ -275,7 +275,7 @@ mod tests {
                 };
                 let call = Names { count, from: 0 };
                 let listed = listed(&call, &window, &|_| Ok(()), scope);
-                listed.map(|listed| listed.answer.keys)
+                listed.map(|listed| listed.response.keys)
             };
             let (count, limit) = (LIST_ROWS_MAX as u64 + 20_000, 70_000);
             let mut seen: Vec<String> = Vec::new();
@@ -288,12 +288,12 @@ mod tests {
                     break;
                 }
             }
-            let wanted = (0..count).map(|n| format!("n{n:07}"));
-            assert!(seen.into_iter().eq(wanted));
+            let expected = (0..count).map(|n| format!("n{n:07}"));
+            assert!(seen.into_iter().eq(expected));
             // An unpaginated list or an oversized part is rejected, never silently truncated.
             for limit in [None, Some(usize::MAX)] {
-                let refused = list(count, None, limit).err().unwrap();
-                assert_eq!(refused.reason, "TOO_MANY_ROWS");
+                let error = list(count, None, limit).err().unwrap();
+                assert_eq!(error.reason, "TOO_MANY_ROWS");
             }
             assert_eq!(list(10_001, None, None).ok().unwrap().len(), 10_001);
             let ten = list(count, Some("n0000009"), Some(10)).ok().unwrap();
@@ -306,11 +306,11 @@ mod tests {
     /// A part is filled with visible names, however many hidden ones lie between them, and reports
     /// whether more follow.
     #[test]
-    fn hidden_names_take_no_place_in_a_part() {
+    fn hidden_names_do_not_count_against_the_limit() {
         with_scope(|scope| {
             // One name in a thousand is visible, and not the first.
-            let show = |answer: &mut v1::ListResponse| {
-                answer.keys.retain(|name| name.ends_with("500"));
+            let filter = |response: &mut v1::ListResponse| {
+                response.keys.retain(|name| name.ends_with("500"));
                 Ok(())
             };
             let call = Names {
@@ -322,31 +322,31 @@ mod tests {
                 limit: Some(4),
             };
             let mut seen = Vec::new();
-            for (rows, goes_on) in [(4, true), (4, true), (2, false)] {
-                let listed = listed(&call, &window, &show, scope).ok().unwrap();
-                assert_eq!(listed.answer.keys.len(), rows);
-                assert_eq!(!listed.answer.next_page_token.is_empty(), goes_on);
-                window.after = listed.answer.keys.last().cloned();
-                seen.extend(listed.answer.keys);
+            for (rows, has_more) in [(4, true), (4, true), (2, false)] {
+                let listed = listed(&call, &window, &filter, scope).ok().unwrap();
+                assert_eq!(listed.response.keys.len(), rows);
+                assert_eq!(!listed.response.next_page_token.is_empty(), has_more);
+                window.after = listed.response.keys.last().cloned();
+                seen.extend(listed.response.keys);
             }
-            let wanted = (0..10).map(|n| format!("n{:07}", n * 1_000 + 500));
-            assert!(seen.into_iter().eq(wanted));
+            let expected = (0..10).map(|n| format!("n{:07}", n * 1_000 + 500));
+            assert!(seen.into_iter().eq(expected));
         });
     }
 
     /// The size limit must also apply to the first page.
     #[test]
-    fn a_list_is_bounded_by_its_bytes_too() {
+    fn list_size_is_limited_in_bytes() {
         with_scope(|scope| {
             let pages = u32::try_from(LIST_BYTES_MAX >> 20).unwrap();
             let all = ListWindow::default();
             let list = |count: u32| listed(&Pages { count }, &all, &|_| Ok(()), scope);
             let whole = list(pages - 1).ok().unwrap();
-            assert_eq!(whole.answer.len() >> 20, LIST_BYTES_MAX / (1 << 20) - 1);
+            assert_eq!(whole.response.len() >> 20, LIST_BYTES_MAX / (1 << 20) - 1);
             // A count of 0 produces one oversized first page.
             for too_many in [pages + 1, 0] {
-                let refused = list(too_many).err().unwrap();
-                assert_eq!(refused.reason, "TOO_MANY_ROWS");
+                let error = list(too_many).err().unwrap();
+                assert_eq!(error.reason, "TOO_MANY_ROWS");
             }
         });
     }
@@ -355,10 +355,10 @@ mod tests {
     fn listed<C: Call>(
         call: &C,
         window: &ListWindow,
-        show: &Show<'_, C>,
+        filter: &NameFilter<'_, C>,
         scope: &Scope<'_>,
     ) -> Result<Planned<C::Answer>, Error> {
-        plan(call, window, show, &call.authorize(scope)?, scope)
+        plan(call, window, filter, &call.authorize(scope)?, scope)
     }
 
     /// Runs a test with a root token as the caller.
@@ -381,7 +381,7 @@ mod tests {
                 ttl: &ttl,
                 cache: &cache,
                 now,
-                sent: &(),
+                parameters: &(),
                 remote: None,
                 wrap_ttl: None,
             };
@@ -395,7 +395,7 @@ mod tests {
             ttl: &ttl,
             cache: &cache,
             now,
-            sent: &(),
+            parameters: &(),
             remote: None,
             wrap_ttl: None,
         };
@@ -404,7 +404,7 @@ mod tests {
             context,
             caller: &caller,
             deadline: Instant::now() + Duration::from_secs(60),
-            answers: &Answers::default(),
+            external_results: &ExternalCalls::default(),
         });
     }
 }

@@ -10,18 +10,18 @@ use tenure_proto::Rpc;
 use zeroize::Zeroizing;
 
 use super::{
-    Access, Answer, Call, Effect, EffectContext, ListOptions, Planned, Ration, Scope,
+    Access, Call, CallResponse, Effect, EffectContext, ListOptions, Planned, Scope, ShareCharge,
     UnauthenticatedEndpoint, UnauthenticatedScope, lists,
 };
 use crate::error::Error;
 
 /// Adds the secrets that an external system generated to an encoded, planned response.
-pub type Complete = fn(Bytes, Vec<u8>) -> Result<Answer, Error>;
+pub type CompleteResponse = fn(Bytes, Vec<u8>) -> Result<CallResponse, Error>;
 
-fn complete<C: Call>(planned: Bytes, drawn: Vec<u8>) -> Result<Answer, Error> {
-    let mut answer: C::Answer = Answer::encoded(planned).into_message()?;
-    C::complete(&mut answer, drawn);
-    Ok(Answer::new(answer))
+fn complete<C: Call>(planned: Bytes, generated: Vec<u8>) -> Result<CallResponse, Error> {
+    let mut response: C::Answer = CallResponse::encoded(planned).into_message()?;
+    C::complete(&mut response, generated);
+    Ok(CallResponse::new(response))
 }
 
 /// The static properties of a call type.
@@ -35,8 +35,8 @@ pub struct CallKind {
     pub access: Access,
     /// See [`Call::UNAUTHENTICATED`].
     pub unauthenticated: Option<UnauthenticatedEndpoint>,
-    /// See [`Call::SHOWS_LAST_STATE`].
-    pub shows_last_state: bool,
+    /// See [`Call::ALLOWS_STALE_STATE`].
+    pub allows_stale_state: bool,
     /// See [`Call::IS_LIST`].
     pub is_list: bool,
 }
@@ -49,7 +49,7 @@ impl CallKind {
             message: R::MESSAGE,
             access,
             unauthenticated: None,
-            shows_last_state: false,
+            allows_stale_state: false,
             is_list: false,
         }
     }
@@ -71,7 +71,7 @@ pub trait AnyCall: Send + Sync {
     /// Returns the encoded size of the request message.
     fn encoded_len(&self) -> usize;
     /// See [`Call::runs_on_standby`].
-    fn is_anywhere(&self, _context: token::Context<'_>) -> bool {
+    fn runs_on_standby(&self, _context: token::Context<'_>) -> bool {
         false
     }
     /// See [`Call::request_id`].
@@ -83,14 +83,14 @@ pub trait AnyCall: Send + Sync {
         None
     }
     /// See [`Call::share_charge`].
-    fn ration(&self) -> Option<Ration<'_>> {
+    fn share_charge(&self) -> Option<ShareCharge<'_>> {
         None
     }
     /// Routes the call and checks that the caller is allowed to make it.
     ///
     /// # Errors
     /// The error to return to the caller.
-    fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn Permitted + 'a>, Error>;
+    fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn AuthorizedCall + 'a>, Error>;
     /// See [`Call::still_allowed`].
     ///
     /// # Errors
@@ -102,44 +102,44 @@ pub trait AnyCall: Send + Sync {
     fn plan_unauthenticated(
         &self,
         _scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<Answer>, Error>> {
+    ) -> Option<Result<Planned<CallResponse>, Error>> {
         None
     }
     /// Returns the default response, for a call that was not planned.
-    fn no_answer(&self) -> Answer;
+    fn default_response(&self) -> CallResponse;
     /// See [`Call::effect`].
-    fn effect<'a>(&'a self, _on: &'a EffectContext<'a>) -> Option<Effect<'a, Answer>> {
+    fn effect<'a>(&'a self, _context: &'a EffectContext<'a>) -> Option<Effect<'a, CallResponse>> {
         None
     }
     /// See [`Call::complete`].
-    fn completion(&self) -> Complete {
-        |planned, _| Ok(Answer::encoded(planned))
+    fn completion(&self) -> CompleteResponse {
+        |planned, _| Ok(CallResponse::encoded(planned))
     }
 }
 
 /// A call that has been authorized, with the state that it was authorized on.
-pub trait Permitted {
+pub trait AuthorizedCall {
     /// Returns the path and operation that were authorized.
     fn access(&self) -> RequiredAccess<'_>;
     /// Plans the call.
     ///
     /// # Errors
     /// The error to return to the caller.
-    fn plan(&self, options: &ListOptions) -> Result<Planned<Answer>, Error>;
+    fn plan(&self, options: &ListOptions) -> Result<Planned<CallResponse>, Error>;
 }
 
-struct PermittedCall<'a, C: Call> {
+struct TypedAuthorizedCall<'a, C: Call> {
     call: &'a C,
     permit: Permit<'a, C::Action>,
     scope: Scope<'a>,
 }
 
-impl<C: Call> Permitted for PermittedCall<'_, C> {
+impl<C: Call> AuthorizedCall for TypedAuthorizedCall<'_, C> {
     fn access(&self) -> RequiredAccess<'_> {
         self.permit.action().required_access()
     }
 
-    fn plan(&self, options: &ListOptions) -> Result<Planned<Answer>, Error> {
+    fn plan(&self, options: &ListOptions) -> Result<Planned<CallResponse>, Error> {
         let planned = match C::IS_LIST {
             true => lists::plan(self.call, &self.permit, &self.scope, options)?,
             false => self.call.plan(&self.permit, &self.scope)?,
@@ -148,11 +148,11 @@ impl<C: Call> Permitted for PermittedCall<'_, C> {
     }
 }
 
-impl<M: Message + 'static> From<Planned<M>> for Planned<Answer> {
+impl<M: Message + 'static> From<Planned<M>> for Planned<CallResponse> {
     fn from(planned: Planned<M>) -> Self {
         Self {
             txn: planned.txn,
-            answer: Answer::new(planned.answer),
+            response: CallResponse::new(planned.response),
         }
     }
 }
@@ -161,7 +161,7 @@ impl<C: Call> AnyCall for C {
     fn kind(&self) -> CallKind {
         CallKind {
             unauthenticated: C::UNAUTHENTICATED,
-            shows_last_state: C::SHOWS_LAST_STATE,
+            allows_stale_state: C::ALLOWS_STALE_STATE,
             is_list: C::IS_LIST,
             ..CallKind::new::<C>(C::ACCESS)
         }
@@ -170,7 +170,7 @@ impl<C: Call> AnyCall for C {
     fn path(&self) -> String {
         let action = self.action();
         action.map_or_else(
-            |_| self.unread_path().to_owned(),
+            |_| self.fallback_path().to_owned(),
             |action| action.required_access().path.into_owned(),
         )
     }
@@ -187,8 +187,8 @@ impl<C: Call> AnyCall for C {
         Message::encoded_len(self)
     }
 
-    fn is_anywhere(&self, context: token::Context<'_>) -> bool {
-        Call::is_anywhere(self, context)
+    fn runs_on_standby(&self, context: token::Context<'_>) -> bool {
+        Call::runs_on_standby(self, context)
     }
 
     fn request_id(&self) -> &str {
@@ -199,12 +199,12 @@ impl<C: Call> AnyCall for C {
         Call::data(self)
     }
 
-    fn ration(&self) -> Option<Ration<'_>> {
-        Call::ration(self)
+    fn share_charge(&self) -> Option<ShareCharge<'_>> {
+        Call::share_charge(self)
     }
 
-    fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn Permitted + 'a>, Error> {
-        Ok(Box::new(PermittedCall {
+    fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn AuthorizedCall + 'a>, Error> {
+        Ok(Box::new(TypedAuthorizedCall {
             call: self,
             permit: Call::authorize(self, &scope)?,
             scope,
@@ -218,22 +218,22 @@ impl<C: Call> AnyCall for C {
     fn plan_unauthenticated(
         &self,
         scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<Answer>, Error>> {
+    ) -> Option<Result<Planned<CallResponse>, Error>> {
         Some(Call::plan_unauthenticated(self, scope)?.map(Planned::into))
     }
 
-    fn no_answer(&self) -> Answer {
-        Answer::new(C::Answer::default())
+    fn default_response(&self) -> CallResponse {
+        CallResponse::new(C::Answer::default())
     }
 
-    fn completion(&self) -> Complete {
+    fn completion(&self) -> CompleteResponse {
         complete::<C>
     }
 
-    fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Answer>> {
-        let effect = Call::effect(self, on)?;
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, CallResponse>> {
+        let effect = Call::effect(self, context)?;
         Some(Box::pin(async move {
-            effect.await.map(|answer| answer.map(Answer::new))
+            effect.await.map(|response| response.map(CallResponse::new))
         }))
     }
 }

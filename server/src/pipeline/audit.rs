@@ -5,7 +5,7 @@
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use tenure_core::{
-    audit::Made,
+    audit::CreatedRecords,
     policy::Operation,
     quota,
     state::{Txn, View},
@@ -16,11 +16,14 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    Answer, AnyCall, Context, Pipeline, decide::Decision, forward::has_reason,
+    AnyCall, CallResponse, Context, Pipeline, decide::Decision, forward::has_reason,
     wrap::ResponseToRender,
 };
 use crate::{
-    audit::{Noted, Outcome, Record, Request, fields_of, lines},
+    audit::{
+        AuditDetails, AuditedOutcome, AuditedRequest, RecordKind, format_records,
+        request_fields_json,
+    },
     error::Error,
     limits::AUDIT_UNDO_MS_MAX,
     random::SystemRandom,
@@ -39,15 +42,21 @@ impl Pipeline {
         context: &Context,
         txn: Option<&Txn>,
     ) -> Result<(), Error> {
-        if !self.audit.is_on() {
+        if !self.audit.is_enabled() {
             return Ok(());
         }
-        if !context.audit.is_begun() {
-            let noted = context.audit.noted();
-            self.record(Record::Request, (call, context, noted), &Outcome::default())
-                .await?;
+        if !context.audit.is_request_recorded() {
+            let details = context.audit.details();
+            self.record(
+                RecordKind::Request,
+                (call, context, details),
+                &AuditedOutcome::default(),
+            )
+            .await?;
         }
-        context.audit.begins(txn.map(Made::by).unwrap_or_default());
+        context
+            .audit
+            .mark_request_recorded(txn.map(CreatedRecords::from_txn).unwrap_or_default());
         Ok(())
     }
 
@@ -60,17 +69,17 @@ impl Pipeline {
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        (asks, follows): (bool, bool),
+        (has_external_call, has_follow_up): (bool, bool),
         decision: &Result<Decision, Error>,
     ) -> Result<bool, Error> {
-        let reads = || matches!(call.operation(), Some(Operation::Read | Operation::List));
+        let is_read = || matches!(call.operation(), Some(Operation::Read | Operation::List));
         let txn = match decision {
-            _ if !self.audit.is_on() => return Ok(true),
-            _ if asks => None,
+            _ if !self.audit.is_enabled() => return Ok(true),
+            _ if has_external_call => None,
             Ok(Decision::Commit(_, txn, _)) if self.state.node.is_active() => Some(txn),
             Ok(Decision::Commit(..)) => return Ok(false),
-            Ok(Decision::Answer(Ok(_)))
-                if follows || !reads() && self.has_effect(call, context) =>
+            Ok(Decision::Respond(Ok(_)))
+                if has_follow_up || !is_read() && self.has_effect(call, context) =>
             {
                 None
             }
@@ -80,8 +89,8 @@ impl Pipeline {
     }
 
     /// Collects the audited headers of a call that will be forwarded.
-    pub(super) fn note_headers(&self, context: &Context) {
-        if !self.audit.is_on() {
+    pub(super) fn capture_audit_headers(&self, context: &Context) {
+        if !self.audit.is_enabled() {
             return;
         }
         let (Some(keys), Ok(view)) = (self.state.keys.get(), self.state.node.view()) else {
@@ -90,14 +99,14 @@ impl Pipeline {
         let pinned = Pinned {
             now: UnixMillis::new(view.time_ms()),
             state: StateView(view),
-            revocations: self.state.revoked.now(),
-            is_proven: false,
+            revocations: self.state.revoked.snapshot(),
+            is_quorum_confirmed: false,
         };
-        let (view, bounds) = (
+        let (view, ttl) = (
             View::new(&pinned.state, &keys.barrier),
             self.state.ttl.load(),
         );
-        (context.audit).shows_headers(pinned.context(&view, &keys, &bounds, &(), None));
+        (context.audit).capture_headers(pinned.context(&view, &keys, &ttl, &(), None));
     }
 
     /// Writes the response record for a call that this node served, and returns the result.
@@ -105,37 +114,38 @@ impl Pipeline {
     /// # Errors
     /// The call's own error, or that the response could not be recorded. In the latter case, the
     /// tokens and leases that the call created are revoked.
-    pub async fn audit_answer(
+    pub async fn audit_response(
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        answer: Result<Answer, Status>,
-    ) -> Result<Answer, Status> {
-        if !self.audit.is_on() {
-            return answer;
+        response: Result<CallResponse, Status>,
+    ) -> Result<CallResponse, Status> {
+        if !self.audit.is_enabled() {
+            return response;
         }
-        let mut noted = context.audit.noted();
+        let mut details = context.audit.details();
         // For these errors, the forwarding node tries another node or reports that none is active.
-        let nobody = ["NO_ACTIVE_NODE", "SEALED", "NOT_INITIALIZED"];
-        let is_nobody = |refusal: &Status| has_reason(refusal, &nobody);
-        let is_passed_back =
-            context.forwarded && !noted.is_begun && answer.as_ref().is_err_and(is_nobody);
-        if is_passed_back || noted.is_elsewhere && !noted.is_begun {
-            return answer;
+        let not_active_reasons = ["NO_ACTIVE_NODE", "SEALED", "NOT_INITIALIZED"];
+        let is_not_active = |refusal: &Status| has_reason(refusal, &not_active_reasons);
+        let is_returned_to_standby = context.forwarded
+            && !details.is_request_recorded
+            && response.as_ref().is_err_and(is_not_active);
+        if is_returned_to_standby || details.is_forwarded && !details.is_request_recorded {
+            return response;
         }
         context.audit.mark_recorded();
-        let record = match noted.is_begun {
-            true => Record::Response,
-            false => Record::Both,
+        let record = match details.is_request_recorded {
+            true => RecordKind::Response,
+            false => RecordKind::Both,
         };
-        let rendered = match &answer {
-            Ok(answer) if answer.wrap_info().is_none() && !noted.is_elsewhere => {
-                self.rendered(call, context, answer)
+        let rendered = match &response {
+            Ok(response) if response.wrap_info().is_none() && !details.is_forwarded => {
+                self.render_response(call, context, response)
             }
             _ => None,
         };
-        let error = match &answer {
-            _ if noted.is_elsewhere => {
+        let error = match &response {
+            _ if details.is_forwarded => {
                 Some("this node is no longer the active node; the request was forwarded")
             }
             // As in Vault, a missing secret is not recorded as an error.
@@ -143,45 +153,54 @@ impl Pipeline {
             Err(status) => Some(status.message()),
             Ok(_) => None,
         };
-        let outcome = Outcome {
-            answer: rendered.as_ref().map(|rendered| &rendered[..]),
-            wrap_info: answer.as_ref().ok().and_then(Answer::wrap_info),
+        let outcome = AuditedOutcome {
+            response_body: rendered.as_ref().map(|rendered| &rendered[..]),
+            wrap_info: response.as_ref().ok().and_then(CallResponse::wrap_info),
             error,
         };
-        let (is_elsewhere, made) = (noted.is_elsewhere, std::mem::take(&mut noted.made));
-        let written = self.record(record, (call, context, noted), &outcome);
-        let recorded = match made.is_empty() {
+        let (is_forwarded, created) = (details.is_forwarded, std::mem::take(&mut details.created));
+        let written = self.record(record, (call, context, details), &outcome);
+        let recorded = match created.is_empty() {
             true => written.await,
-            false => written_or_ended(self.state.clone(), written, made).await,
+            false => write_or_revoke(self.state.clone(), written, created).await,
         };
         match recorded {
-            Err(_) if is_elsewhere => answer,
-            Err(error) if record == Record::Response => Err(error.behind_a_record().into()),
+            Err(_) if is_forwarded => response,
+            Err(error) if record == RecordKind::Response => Err(error.after_execution().into()),
             Err(error) => Err(error.into()),
-            Ok(()) => answer,
+            Ok(()) => response,
         }
     }
 
     /// Writes a further response record, for a call that failed after it was audited or whose
     /// stream has closed.
-    pub async fn audit_end(&self, call: &dyn AnyCall, context: &Context, end: Result<(), Status>) {
-        context.audit.begins(Made::default());
-        // It is too late to reject the call if this fails.
-        let _ = self.audit_answer(call, context, end.map(Answer::new)).await;
-    }
-
-    /// Renders a response as HTTP JSON, if it has such a form.
-    fn rendered(
+    pub async fn audit_end(
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        answer: &Answer,
+        result: Result<(), Status>,
+    ) {
+        context
+            .audit
+            .mark_request_recorded(CreatedRecords::default());
+        // It is too late to reject the call if this fails.
+        let _ = self
+            .audit_response(call, context, result.map(CallResponse::new))
+            .await;
+    }
+
+    /// Renders a response as HTTP JSON, if it has such a form.
+    fn render_response(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        response: &CallResponse,
     ) -> Option<zeroize::Zeroizing<Vec<u8>>> {
         let rendered = (self.render)(ResponseToRender {
             method: call.kind().method,
             path: &call.path(),
             window: &context.options.list.window,
-            answer: Answer::encoded(answer.encode().into()),
+            response: CallResponse::encoded(response.encode().into()),
         });
         Some(rendered.ok()??.json)
     }
@@ -189,56 +208,56 @@ impl Pipeline {
     /// Queues a record on every device, and returns a future that waits for one of them.
     fn record(
         &self,
-        record: Record,
-        (call, context, mut noted): (&dyn AnyCall, &Context, Noted),
-        outcome: &Outcome<'_>,
+        record: RecordKind,
+        (call, context, mut details): (&dyn AnyCall, &Context, AuditDetails),
+        outcome: &AuditedOutcome<'_>,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        if noted.barrier.is_none() {
-            noted.barrier = self.state.keys.get().map(|keys| Arc::clone(&keys.barrier));
+        if details.barrier.is_none() {
+            details.barrier = self.state.keys.get().map(|keys| Arc::clone(&keys.barrier));
         }
-        if noted.path.is_empty() {
-            noted.path = call.path();
+        if details.path.is_empty() {
+            details.path = call.path();
         }
         let token = context.token_bytes();
-        let data = data_of(call, context);
-        let request = Request {
+        let data = request_data(call, context);
+        let request = AuditedRequest {
             id: &context.trace_id,
             remote: &context.remote,
             token: std::str::from_utf8(&token)
                 .ok()
                 .filter(|token| !token.is_empty()),
-            caller: noted.caller.as_ref(),
-            operation: (noted.operation)
+            caller: details.caller.as_ref(),
+            operation: (details.operation)
                 .or_else(|| call.operation())
                 .or_else(|| context.audit.operation()),
-            path: &noted.path,
+            path: &details.path,
             data: data.as_deref(),
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl.as_seconds()),
-            headers: &noted.headers,
-            mount: noted.mount.as_ref(),
-            fields: noted.fields,
-            allowed: noted.allowed,
-            rule: noted.rule.as_ref(),
+            headers: &details.headers,
+            mount: details.mount.as_ref(),
+            fields: details.fields,
+            allowed: details.allowed,
+            rule: details.rule.as_ref(),
         };
-        let barrier = noted.barrier.as_deref();
-        (self.audit).write(&|device| lines(record, device, barrier, &request, outcome))
+        let barrier = details.barrier.as_deref();
+        (self.audit).write(&|device| format_records(record, device, barrier, &request, outcome))
     }
 }
 
 /// Waits for the response record. If it cannot be written, the response is withheld, so the call's
 /// tokens and leases are revoked in one commit. This runs in its own task, so that it completes
 /// even if the caller disconnects.
-async fn written_or_ended(
+async fn write_or_revoke(
     state: State,
     written: impl Future<Output = Result<(), Error>> + Send + 'static,
-    made: Made,
+    created: CreatedRecords,
 ) -> Result<(), Error> {
     let task = tokio::spawn(async move {
-        let unwritten = written.await;
-        if unwritten.is_ok() {
-            return unwritten;
+        let result = written.await;
+        if result.is_ok() {
+            return result;
         }
-        match end(&state, &made).await {
+        match revoke_created(&state, &created).await {
             Ok(()) => tracing::warn!(
                 "failed to audit a response; revoked the tokens and leases that the request \
                  created"
@@ -249,39 +268,39 @@ async fn written_or_ended(
                  remains valid, but was not returned to any client"
             ),
         }
-        unwritten
+        result
     });
     task.await.unwrap_or_else(|_| Err(Error::not_audited()))
 }
 
-async fn end(state: &State, made: &Made) -> Result<(), Error> {
+async fn revoke_created(state: &State, created: &CreatedRecords) -> Result<(), Error> {
     let deadline = Instant::now() + Duration::from_millis(AUDIT_UNDO_MS_MAX);
-    let bounds = state.ttl.load_full();
-    let ended = state.commit(deadline, |pinned, view, keys| {
-        let context = pinned.context(view, keys, &bounds, &(), None);
-        let mut txn = made.end(context, &mut SystemRandom)?;
+    let ttl = state.ttl.load_full();
+    let committed = state.commit(deadline, |pinned, view, keys| {
+        let context = pinned.context(view, keys, &ttl, &(), None);
+        let mut txn = created.roll_back(context, &mut SystemRandom)?;
         if txn.is_empty() {
             return Ok(None);
         }
-        quota::settle(view, &mut txn, &mut SystemRandom)?;
+        quota::apply_tally(view, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn))
     });
-    ended.await.map(drop)
+    committed.await.map(drop)
 }
 
 /// Returns the request data as the client sent it, or else the message's fields as JSON.
-fn data_of<'a>(call: &'a dyn AnyCall, context: &'a Context) -> Option<Cow<'a, str>> {
+fn request_data<'a>(call: &'a dyn AnyCall, context: &'a Context) -> Option<Cow<'a, str>> {
     let sent = context.raw_parameters.as_ref().map(|sent| &*sent.0);
     match call.data().or(sent) {
         Some([]) => None,
         Some(text) => std::str::from_utf8(text).ok().map(Cow::Borrowed),
-        None => fields_of(call).map(Cow::Owned),
+        None => request_fields_json(call).map(Cow::Owned),
     }
 }
 
 impl Error {
     /// Adjusts the error for a call that was executed before its response record failed.
-    fn behind_a_record(self) -> Self {
+    fn after_execution(self) -> Self {
         let message = "failed to write to any audit device: the request may have been applied, and \
              its response is withheld";
         Self {

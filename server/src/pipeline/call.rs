@@ -3,10 +3,10 @@
 //! state only through its permit.
 
 use futures_util::future::BoxFuture;
-use tenure_backends::question::Answers;
+use tenure_backends::external_call::ExternalCalls;
 use tenure_core::{
     state::Txn,
-    token::{self, Action, Caller, Permit, authorize},
+    token::{self, Action, CallerToken, Permit, authorize},
     types::TokenId,
 };
 use tenure_proto::Rpc;
@@ -25,12 +25,12 @@ pub enum Access {
     /// On the active node, unless its endpoint [runs on standbys](Call::runs_on_standby).
     Routed,
     /// On the node that received it. It is never forwarded.
-    Here,
+    Local,
 }
 
 /// What a call counts as for the key share rate limit.
 #[derive(Clone, Copy)]
-pub enum Ration<'a> {
+pub enum ShareCharge<'a> {
     /// It starts a rekey or generate-root attempt.
     Attempt,
     /// It submits this key share.
@@ -53,8 +53,8 @@ pub trait Call: Rpc {
 
     /// Returns the path used for rate limits if [`action`](Self::action) fails, so that an invalid
     /// field cannot bypass them.
-    fn unread_path(&self) -> &str {
-        folder_of(Self::METHOD)
+    fn fallback_path(&self) -> &str {
+        service_prefix(Self::METHOD)
     }
 
     /// Checks that the caller is allowed to make the call. Calls on mount paths override this to
@@ -76,7 +76,7 @@ pub trait Call: Rpc {
         _permit: &Permit<'_, Self::Action>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        Ok(Planned::answer(Self::Answer::default()))
+        Ok(Planned::read_only(Self::Answer::default()))
     }
 
     /// Plans a call that needs no token, such as a login. Returns `None` if the call needs one.
@@ -88,7 +88,7 @@ pub trait Call: Rpc {
     }
 
     /// Returns whether any unsealed node can serve the call, like a read.
-    fn is_anywhere(&self, _context: token::Context<'_>) -> bool {
+    fn runs_on_standby(&self, _context: token::Context<'_>) -> bool {
         false
     }
 
@@ -108,7 +108,7 @@ pub trait Call: Rpc {
     /// Whether the call is served without a quorum, from this node's last known state. The token is
     /// validated against that state, and the response says so. This is for calls that operators use
     /// to diagnose an outage.
-    const SHOWS_LAST_STATE: bool = false;
+    const ALLOWS_STALE_STATE: bool = false;
 
     /// Whether the response is a page of names and metadata, which may be long and holds no
     /// secrets.
@@ -126,17 +126,17 @@ pub trait Call: Rpc {
     }
 
     /// Returns how the call counts against the key share rate limit, if it does.
-    fn ration(&self) -> Option<Ration<'_>> {
+    fn share_charge(&self) -> Option<ShareCharge<'_>> {
         None
     }
 
     /// Returns the node-local effect to run after the plan has committed, if any.
-    fn effect<'a>(&'a self, _on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+    fn effect<'a>(&'a self, _context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         None
     }
 
     /// Adds the secrets that an external system generated, as a JSON object, to a planned response.
-    fn complete(_answer: &mut Self::Answer, _drawn: Vec<u8>) {}
+    fn complete(_response: &mut Self::Answer, _generated: Vec<u8>) {}
 
     /// Plans one page of a list that is requested as a whole. It may skip rows that
     /// [`reduce`](Self::reduce) would drop.
@@ -149,7 +149,7 @@ pub trait Call: Rpc {
     }
 
     /// Returns the call for the next page, if there is one.
-    fn next_page(&self, _answer: &Self::Answer) -> Option<Self> {
+    fn next_page(&self, _response: &Self::Answer) -> Option<Self> {
         None
     }
 
@@ -159,7 +159,7 @@ pub trait Call: Rpc {
 
     /// Keeps only the rows of a list response that are in this window, and sets a page token if
     /// more follow.
-    fn keep(&self, _answer: &mut Self::Answer, _window: &ListWindow) {}
+    fn retain_window(&self, _response: &mut Self::Answer, _window: &ListWindow) {}
 
     /// Returns the same call with at most this many rows per page, or `None` if it is not
     /// paginated.
@@ -169,18 +169,22 @@ pub trait Call: Rpc {
 
     /// Removes from a list the names that `is_visible` rejects. Returns false if its rows have no
     /// names.
-    fn show(&self, _answer: &mut Self::Answer, _shows: &dyn Fn(&str) -> bool) -> bool {
+    fn filter_names(
+        &self,
+        _response: &mut Self::Answer,
+        _is_visible: &dyn Fn(&str) -> bool,
+    ) -> bool {
         false
     }
 
     /// Appends a page to the response, and returns the new number of rows.
-    fn append(_answer: &mut Self::Answer, _page: Self::Answer) -> usize {
+    fn append(_response: &mut Self::Answer, _page: Self::Answer) -> usize {
         0
     }
 }
 
 /// Returns the logical path prefix of a method's service.
-fn folder_of(method: &str) -> &'static str {
+fn service_prefix(method: &str) -> &'static str {
     match method.split(['.', '/']).nth(3) {
         Some("TokenService") => "auth/token",
         Some("AuthService") => "auth",
@@ -209,15 +213,15 @@ pub struct Planned<A> {
     /// The writes, possibly none.
     pub txn: Txn,
     /// The response.
-    pub answer: A,
+    pub response: A,
 }
 
 impl<A> Planned<A> {
     /// Creates a plan without writes.
-    pub fn answer(answer: A) -> Self {
+    pub fn read_only(response: A) -> Self {
         Self {
             txn: Txn::default(),
-            answer,
+            response,
         }
     }
 }
@@ -238,11 +242,11 @@ pub struct Scope<'a> {
     /// The state, revocations, TTL limits and cluster time.
     pub context: token::Context<'a>,
     /// The authenticated caller.
-    pub caller: &'a Caller,
+    pub caller: &'a CallerToken,
     /// The request's deadline.
     pub deadline: Instant,
     /// The results of external calls so far.
-    pub answers: &'a Answers,
+    pub external_results: &'a ExternalCalls,
 }
 
 /// The state that a call without a token is planned on.
@@ -253,5 +257,5 @@ pub struct UnauthenticatedScope<'a> {
     /// The token that the client presented, if any. It has not been validated.
     pub token: Option<&'a TokenId>,
     /// The results of external calls so far.
-    pub answers: &'a Answers,
+    pub external_results: &'a ExternalCalls,
 }

@@ -9,8 +9,10 @@ use tenure_edge::listen::{Deadline, RequestId};
 use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
 
-use super::{ListOptions, RawParameters, UnauthenticatedEndpoint, Wrap};
-use crate::{audit::CallRecord, config::UnauthenticatedAccess, error::Error, seal::address_of};
+use super::{ListOptions, RawParameters, UnauthenticatedEndpoint, WrapSettings};
+use crate::{
+    audit::AuditCollector, config::UnauthenticatedAccess, error::Error, seal::parse_client_ip,
+};
 
 /// A client sets this header to "false" to fail immediately when there is no active node.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
@@ -35,11 +37,11 @@ pub struct Context {
     /// message.
     pub raw_parameters: Option<RawParameters>,
     /// Whether the request waits on this node while there is no active node.
-    pub waits: bool,
+    pub waits_for_active: bool,
     /// The response wrapping settings, if requested.
-    pub wrap: Option<Wrap>,
+    pub wrap: Option<WrapSettings>,
     /// Collects the details for the request's audit records.
-    pub audit: CallRecord,
+    pub audit: AuditCollector,
 }
 
 /// Options for serving a call that are not part of its message.
@@ -56,7 +58,7 @@ impl Context {
     ///
     /// # Errors
     /// The token or the wrapping TTL is malformed.
-    pub fn of<T>(request: &Request<T>, options: CallOptions) -> Result<Self, Error> {
+    pub fn from_request<T>(request: &Request<T>, options: CallOptions) -> Result<Self, Error> {
         let extensions = request.extensions();
         let remote = request
             .remote_addr()
@@ -65,7 +67,7 @@ impl Context {
             .get::<RequestId>()
             .map_or_else(String::new, ToString::to_string);
         Ok(Self {
-            token: token_of(request.metadata())?,
+            token: token_from_metadata(request.metadata())?,
             // The listener sets a deadline on every request.
             deadline: extensions
                 .get::<Deadline>()
@@ -74,11 +76,11 @@ impl Context {
             trace_id,
             forwarded: false,
             options,
-            waits: waits(request.metadata()),
-            wrap: Wrap::of(request.metadata(), extensions)?,
+            waits_for_active: waits_for_active(request.metadata()),
+            wrap: WrapSettings::from_request(request.metadata(), extensions)?,
             unauthenticated_access: extensions.get().copied().unwrap_or_default(),
             raw_parameters: extensions.get().cloned(),
-            audit: CallRecord::of(extensions.get().cloned()),
+            audit: AuditCollector::new(extensions.get().cloned()),
         })
     }
 
@@ -109,11 +111,11 @@ impl Context {
             forwarded: true,
             options,
             // The forwarding node does the waiting.
-            waits: false,
+            waits_for_active: false,
             wrap: None,
             unauthenticated_access,
             raw_parameters,
-            audit: CallRecord::default(),
+            audit: AuditCollector::default(),
         })
     }
 
@@ -127,7 +129,7 @@ impl Context {
 
     /// Returns the client's IP address, for CIDR-bound tokens, or `None` if it has none.
     pub fn address(&self) -> Option<IpAddr> {
-        address_of(&self.remote)
+        parse_client_ip(&self.remote)
     }
 
     /// Returns whether the listener allows this endpoint without a token.
@@ -151,13 +153,13 @@ impl Context {
 
 /// Returns whether the request should wait for an active node. Clients that know other nodes opt
 /// out and try those, because this node may be partitioned.
-fn waits(metadata: &MetadataMap) -> bool {
-    let said = metadata.get(WAIT_FOR_READY);
-    said.is_none_or(|said| said.as_bytes() != b"false")
+fn waits_for_active(metadata: &MetadataMap) -> bool {
+    let value = metadata.get(WAIT_FOR_READY);
+    value.is_none_or(|value| value.as_bytes() != b"false")
 }
 
 /// Reads the token from `x-vault-token` or `authorization: Bearer …`. Other schemes are ignored.
-fn token_of(metadata: &MetadataMap) -> Result<Option<TokenId>, Error> {
+fn token_from_metadata(metadata: &MetadataMap) -> Result<Option<TokenId>, Error> {
     let text = |key| metadata.get(key).map(|value| value.to_str());
     if let Some(value) = text("x-vault-token") {
         let value = value.map_err(|_| Error::invalid_token())?;

@@ -1,12 +1,12 @@
 //! Decides a call on one pinned state: identifies the token, authorizes and plans the call, and
 //! spends a token use. Nothing here writes or waits.
 
-use tenure_backends::question::Answers;
+use tenure_backends::external_call::ExternalCalls;
 use tenure_core::{
-    dedupe::{PendingRequest, RecordedAnswer, RequestKey},
+    dedupe::{PendingRequest, RequestKey, SavedResponse},
     policy::Operation,
     quota,
-    state::{Reads, Txn, View},
+    state::{Txn, View, ViewReadSet},
     token,
     types::{Secret, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
@@ -14,8 +14,8 @@ use tonic::Code;
 use zeroize::Zeroizing;
 
 use super::{
-    Access, Answer, AnyCall, Context, Pipeline, Planned, Scope, UnauthenticatedScope,
-    parameters::CallParameters, wrap::not_wrapped,
+    Access, AnyCall, CallResponse, Context, Pipeline, Planned, Scope, UnauthenticatedScope,
+    parameters::CallParameters, wrap::wrapping_unsupported,
 };
 use crate::{
     error::Error,
@@ -26,12 +26,12 @@ use crate::{
 /// The result of planning a call on one pinned state.
 pub(super) enum Decision {
     /// The call must run on the active node.
-    Elsewhere,
+    Forward,
     /// A transaction to commit, and the result to return afterwards. The result can be an error
     /// that still spends a token use.
-    Commit(Reads, Txn, Result<Answer, Error>),
+    Commit(ViewReadSet, Txn, Result<CallResponse, Error>),
     /// A result that needs no commit.
-    Answer(Result<Answer, Error>),
+    Respond(Result<CallResponse, Error>),
 }
 
 impl Pipeline {
@@ -41,82 +41,84 @@ impl Pipeline {
         call: &dyn AnyCall,
         context: &Context,
         (pinned, keys): (&Pinned, &Unsealed),
-        answers: &Answers,
+        external_results: &ExternalCalls,
     ) -> Result<Decision, Error> {
         let view = View::new(&pinned.state, &keys.barrier);
-        let sent = CallParameters::new(call, context.raw_parameters.as_ref());
-        let bounds = self.state.ttl.load();
-        let judged_by = token::Context {
+        let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
+        let ttl_config = self.state.ttl.load();
+        let token_context = token::Context {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
-            ..pinned.context(&view, keys, &bounds, &sent, context.address())
+            ..pinned.context(&view, keys, &ttl_config, &parameters, context.address())
         };
-        let decided = |mut planned: Planned<Answer>| -> Result<_, Error> {
-            quota::settle(&view, &mut planned.txn, &mut SystemRandom)?;
+        let settle_quotas = |mut planned: Planned<CallResponse>| -> Result<_, Error> {
+            quota::apply_tally(&view, &mut planned.txn, &mut SystemRandom)?;
             Ok(planned)
         };
-        let done = |view: View<'_>, planned: Result<Planned<Answer>, Error>| match planned {
-            Ok(planned) if !planned.txn.is_empty() => {
-                Decision::Commit(view.into_reads(), planned.txn, Ok(planned.answer))
-            }
-            planned => Decision::Answer(planned.map(|planned| planned.answer)),
-        };
-        let is_audited = self.audit.is_on();
+        let to_decision =
+            |view: View<'_>, planned: Result<Planned<CallResponse>, Error>| match planned {
+                Ok(planned) if !planned.txn.is_empty() => {
+                    Decision::Commit(view.into_reads(), planned.txn, Ok(planned.response))
+                }
+                planned => Decision::Respond(planned.map(|planned| planned.response)),
+            };
+        let is_audited = self.audit.is_enabled();
         if is_audited {
             let path = call.path();
-            context.audit.leads_to(path, judged_by, &keys.barrier);
+            context.audit.set_path(path, token_context, &keys.barrier);
         }
-        let open = UnauthenticatedScope {
-            context: judged_by,
+        let unauthenticated = UnauthenticatedScope {
+            context: token_context,
             token: context.token().ok(),
-            answers,
+            external_results,
         };
-        if let Some(planned) = call.plan_unauthenticated(&open) {
+        if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
             if is_audited {
                 context.audit.set_unauthenticated(Operation::Update);
             }
             // Otherwise a wrapping token could keep creating new ones, without ever being spent.
-            let reads = call.kind().access == Access::Read && context.wrap.is_some();
-            let planned = match reads {
-                true => Err(not_wrapped()),
+            let is_wrapped_read = call.kind().access == Access::Read && context.wrap.is_some();
+            let planned = match is_wrapped_read {
+                true => Err(wrapping_unsupported()),
                 false => planned,
             };
-            let planned = planned.and_then(|planned| self.wrap(call, context, judged_by, planned));
-            let planned = planned.and_then(decided);
-            return Ok(done(view, planned));
+            let planned =
+                planned.and_then(|planned| self.wrap(call, context, token_context, planned));
+            let planned = planned.and_then(settle_quotas);
+            return Ok(to_decision(view, planned));
         }
-        let caller = match token::identify(judged_by, context.token()?) {
+        let caller = match token::identify(token_context, context.token()?) {
             Ok(caller) => caller,
-            Err(error) => return Ok(Decision::Answer(Err(error.into()))),
+            Err(error) => return Ok(Decision::Respond(Err(error.into()))),
         };
         if is_audited {
             context.audit.set_caller(&caller);
         }
         let scope = Scope {
-            context: judged_by,
+            context: token_context,
             caller: &caller,
             deadline: context.deadline,
-            answers,
+            external_results,
         };
         if !caller.is_use_limited() {
-            let planned = self.plan(call, scope, context).and_then(decided);
-            return Ok(done(view, planned));
+            let planned = self.plan(call, scope, context).and_then(settle_quotas);
+            return Ok(to_decision(view, planned));
         }
         if !self.state.node.is_active() {
-            return Ok(Decision::Elsewhere);
+            return Ok(Decision::Forward);
         }
         // The call spends a use whether it succeeds or fails, in the same transaction.
-        let spend = token::spend_use(judged_by, &caller, &mut SystemRandom)?;
+        let spend = token::spend_use(token_context, &caller, &mut SystemRandom)?;
         let mut txn = spend.txn;
         let scope = Scope {
             caller: &spend.response,
             ..scope
         };
-        let answer = self.plan(call, scope, context).map(|planned| {
+        let response = self.plan(call, scope, context).map(|planned| {
             txn.append(planned.txn);
-            planned.answer
+            planned.response
         });
-        quota::settle(&view, &mut txn, &mut SystemRandom)?;
-        Ok(Decision::Commit(view.into_reads(), txn, answer))
+        quota::apply_tally(&view, &mut txn, &mut SystemRandom)?;
+        Ok(Decision::Commit(view.into_reads(), txn, response))
     }
 
     /// Authorizes and plans the call of an identified caller. If the call has a request ID, replays
@@ -126,17 +128,17 @@ impl Pipeline {
         call: &dyn AnyCall,
         scope: Scope<'_>,
         context: &Context,
-    ) -> Result<Planned<Answer>, Error> {
+    ) -> Result<Planned<CallResponse>, Error> {
         let (view, now) = (scope.context.view, scope.context.now);
         let plan = || {
             let permitted = call.authorize(scope);
-            if self.audit.is_on() {
+            if self.audit.is_enabled() {
                 let access = permitted.as_ref().map(|permitted| permitted.access());
-                (context.audit).judged(scope.context, scope.caller, access);
+                (context.audit).set_authorization(scope.context, scope.caller, access);
             }
             let planned = permitted?.plan(&context.options.list)?;
             // An incomplete response is wrapped later, when it is complete.
-            match scope.answers.is_completed_later() {
+            match scope.external_results.is_completed_later() {
                 true => Ok(planned),
                 false => self.wrap(call, context, scope.context, planned),
             }
@@ -144,30 +146,30 @@ impl Pipeline {
         let Some(key) = request_key(call, &scope)? else {
             return plan();
         };
-        if let Some(kept) = key.answer(view, now)? {
+        if let Some(saved) = key.saved_response(view, now)? {
             // A caller that has lost permission must not receive the saved response.
             let still_allowed = call.still_allowed(scope);
             // The original request has already run the follow-up.
-            scope.answers.take_follow_up();
+            scope.external_results.take_follow_up();
             return match still_allowed {
                 Err(error) if error.code == Code::PermissionDenied => Err(error),
-                _ => Ok(Planned::answer(Answer::recorded(&kept)?)),
+                _ => Ok(Planned::read_only(CallResponse::from_saved(&saved)?)),
             };
         }
         let mut planned = plan()?;
         if !planned.txn.is_empty() {
-            let answer = RecordedAnswer {
-                bytes: Secret::new(planned.answer.encode()),
+            let response = SavedResponse {
+                bytes: Secret::new(planned.response.encode()),
                 // Requesting wrapping does not guarantee it, because some calls have an empty
                 // response.
-                wrapped: planned.answer.wrap_info().is_some(),
+                wrapped: planned.response.wrap_info().is_some(),
             };
             // The record stays pending until the external system has created the credential.
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
-            let pending = PendingRequest::new(key.clone(), answer.clone(), until);
-            match (scope.answers).keep_later(|| pending.clone()) {
+            let pending = PendingRequest::new(key.clone(), response.clone(), until);
+            match (scope.external_results).defer_idempotency_record(|| pending.clone()) {
                 true => pending.begin(view, &mut planned.txn, &mut SystemRandom)?,
-                false => key.record(view, &mut planned.txn, answer, now, &mut SystemRandom)?,
+                false => key.record(view, &mut planned.txn, response, now, &mut SystemRandom)?,
             }
         }
         Ok(planned)

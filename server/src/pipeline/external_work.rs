@@ -4,12 +4,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tenure_admission::{
+    ClientNetwork, FairLimiter, Preemptible, PreemptionPriority, SlotClass, SlotLimits,
+};
 use tenure_backends::{
     FailedLogins,
-    question::{Answer, Answers, Output, Question, Work},
+    external_call::{Computation, ExternalCall, ExternalCalls, ExternalResult, Output},
 };
 use tenure_edge::listen::Applied;
-use tenure_places::{Bounds, Claim, Network, Places, Preemptible, PreemptionPriority};
 use tokio::{
     sync::Semaphore,
     task::spawn_blocking,
@@ -22,7 +24,7 @@ use zeroize::Zeroizing;
 use super::Context;
 use crate::{
     effects::{
-        credentials::{Credentials, write_note},
+        credentials::{CredentialManager, write_intent_record},
         https, service_account,
     },
     error::Error,
@@ -35,18 +37,18 @@ pub struct ExternalWork {
     slow: Pool,
     /// A separate pool, so that a millisecond key operation does not wait behind password hashing.
     short: Pool,
-    began: Instant,
+    started: Instant,
     /// The failed logins that this node has counted.
     pub(super) failed_logins: Arc<FailedLogins>,
     /// Creates and revokes credentials in external systems.
-    pub(super) credentials: Arc<Credentials>,
+    pub(super) credentials: Arc<CredentialManager>,
 }
 
 struct Pool {
     /// Limits running computations to half of the CPUs, which leaves the rest for Raft.
     workers: Arc<Semaphore>,
     /// Slots for running and waiting computations.
-    waiting: Places<Network>,
+    waiting: FairLimiter<ClientNetwork>,
 }
 
 impl Pool {
@@ -54,26 +56,26 @@ impl Pool {
         let processors = std::thread::available_parallelism().map_or(1, |count| count.get());
         Self {
             workers: Arc::new(Semaphore::new((processors / 2).max(1))),
-            waiting: Places::new(Bounds::shared(waiting_max)),
+            waiting: FairLimiter::new(SlotLimits::with_total(waiting_max)),
         }
     }
 }
 
 impl ExternalWork {
     /// Creates the executor, with idle pools.
-    pub fn new(credentials: Arc<Credentials>) -> Self {
+    pub fn new(credentials: Arc<CredentialManager>) -> Self {
         Self {
             slow: Pool::new(COMPUTATIONS_WAITING_MAX),
             short: Pool::new(SHORT_COMPUTATIONS_WAITING_MAX),
-            began: Instant::now(),
+            started: Instant::now(),
             failed_logins: Arc::default(),
             credentials,
         }
     }
 
     /// Returns an empty set of external results for a new call.
-    pub fn answers(&self) -> Answers {
-        Answers::new(Arc::clone(&self.failed_logins))
+    pub fn new_results(&self) -> ExternalCalls {
+        ExternalCalls::new(Arc::clone(&self.failed_logins))
     }
 
     /// Executes an external call. `claim` determines which of the pool's slots the caller may use.
@@ -81,36 +83,38 @@ impl ExternalWork {
     /// # Errors
     /// Too many computations are waiting, or the deadline has passed. A rejection or timeout from
     /// an external system is a result, not an error.
-    pub async fn answer(
+    pub async fn execute(
         &self,
         state: &State,
-        question: &Question,
-        claim: Claim,
+        external_call: &ExternalCall,
+        claim: SlotClass,
         context: &Context,
-    ) -> Result<Answer, Error> {
-        match question {
-            Question::Compute { work, input } => {
+    ) -> Result<ExternalResult, Error> {
+        match external_call {
+            ExternalCall::Compute { work, input } => {
                 let inputs = vec![input.clone()];
                 let outputs = self.compute(&self.slow, *work, inputs, claim, context);
-                Ok(Answer::Computed(outputs.await?.pop().flatten()))
+                Ok(ExternalResult::Computed(outputs.await?.pop().flatten()))
             }
-            Question::ComputeParts { work, inputs } => {
+            ExternalCall::ComputeParts { work, inputs } => {
                 let outputs = self.compute(&self.short, *work, inputs.clone(), claim, context);
-                Ok(Answer::ComputedParts(outputs.await?))
+                Ok(ExternalResult::ComputedParts(outputs.await?))
             }
-            Question::Https(request) => Ok(https::send(request, context.deadline).await),
-            Question::ServiceAccount => Ok(Answer::ServiceAccount(service_account::read().await)),
-            Question::Postgres(call) => {
+            ExternalCall::Https(request) => Ok(https::send(request, context.deadline).await),
+            ExternalCall::ServiceAccount => Ok(ExternalResult::ServiceAccount(
+                service_account::read().await,
+            )),
+            ExternalCall::Postgres(call) => {
                 let databases = &self.credentials.databases;
-                Ok(Answer::Postgres(
+                Ok(ExternalResult::Postgres(
                     databases.call(call, context.deadline).await,
                 ))
             }
-            Question::Aws(call) => {
+            ExternalCall::Aws(call) => {
                 let aws = &self.credentials.aws;
-                Ok(Answer::Aws(aws.call(call, context.deadline).await))
+                Ok(ExternalResult::Aws(aws.call(call, context.deadline).await))
             }
-            Question::Note(note) => write_note(state, note).await,
+            ExternalCall::WriteIntent(intent) => write_intent_record(state, intent).await,
         }
     }
 
@@ -118,37 +122,37 @@ impl ExternalWork {
     async fn compute(
         &self,
         pool: &Pool,
-        work: Work,
+        work: Computation,
         inputs: Vec<Zeroizing<Vec<u8>>>,
-        claim: Claim,
+        claim: SlotClass,
         context: &Context,
     ) -> Result<Vec<Output>, Error> {
-        let client = Network::of(context.address());
+        let client = ClientNetwork::from_address(context.address());
         // A client that sends many calls at once evicts its own calls, not those of others.
-        let waiting = Arc::new(Waiting::since(self.began));
+        let waiting = Arc::new(Waiter::new(self.started));
         let holder = Arc::clone(&waiting) as Arc<dyn Preemptible>;
-        let place = pool.waiting.take_preemptible(client, claim, holder);
-        let place = Arc::new(place.map_err(|_| overloaded())?);
+        let slot = pool.waiting.acquire_preemptible(client, claim, holder);
+        let slot = Arc::new(slot.map_err(|_| overloaded())?);
         let mut outputs = Vec::with_capacity(inputs.len());
         for input in inputs {
             let worker = timeout_at(context.deadline, Arc::clone(&pool.workers).acquire_owned());
             let worker = tokio::select! {
                 worker = worker => worker.map_err(|_| Error::deadline(Applied::No))?,
-                () = waiting.gone.cancelled() => return Err(overloaded()),
+                () = waiting.evicted.cancelled() => return Err(overloaded()),
             };
             let worker = worker.map_err(|_| Error::stopping())?;
             // The computation continues if the caller disconnects, so it must keep the slot and the
             // worker.
-            let held = (Arc::clone(&place), worker);
-            outputs.push(compute_aside(work, input, held).await?);
+            let held = (Arc::clone(&slot), worker);
+            outputs.push(compute_blocking(work, input, held).await?);
         }
         Ok(outputs)
     }
 }
 
 /// Runs a computation on the blocking thread pool. `held` is dropped when it finishes.
-pub(crate) async fn compute_aside(
-    work: Work,
+pub(crate) async fn compute_blocking(
+    work: Computation,
     input: Zeroizing<Vec<u8>>,
     held: impl Send + 'static,
 ) -> Result<Output, Error> {
@@ -166,31 +170,31 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
 /// A call that is waiting for a worker. Calls are served in arrival order, so the newest one is
 /// evicted first.
-struct Waiting {
+struct Waiter {
     priority: PreemptionPriority,
-    gone: CancellationToken,
+    evicted: CancellationToken,
 }
 
-impl Waiting {
+impl Waiter {
     /// Creates a waiter that arrives now, on a node that started at `started`.
-    fn since(began: Instant) -> Self {
+    fn new(started: Instant) -> Self {
         // The limiter evicts the earliest timestamp, so mirror the time to make the newest the
         // earliest.
-        let since = began + FOREVER.saturating_sub(began.elapsed());
+        let since = started + FOREVER.saturating_sub(started.elapsed());
         Self {
             priority: PreemptionPriority { level: 0, since },
-            gone: CancellationToken::new(),
+            evicted: CancellationToken::new(),
         }
     }
 }
 
-impl Preemptible for Waiting {
+impl Preemptible for Waiter {
     fn priority(&self) -> Option<PreemptionPriority> {
         Some(self.priority)
     }
 
     fn preempt(&self) {
-        self.gone.cancel();
+        self.evicted.cancel();
     }
 }
 

@@ -10,10 +10,12 @@ use std::{
     time::Duration,
 };
 
-use tenure_backends::follow_up::{End, FollowUp, Issue, Making};
+use tenure_backends::follow_up::{
+    AwaitedRevocation, CreateCredential, FollowUp, PendingCredential,
+};
 use tenure_core::{
-    dedupe::RecordedAnswer,
-    lease::credential::{self, EndOf, Made, Pending},
+    dedupe::SavedResponse,
+    lease::credential::{self, CreationOutcome, PendingRevocations, RevocationTarget},
     state::View,
     types::{UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
@@ -25,15 +27,15 @@ use tokio::{
 use tonic::Code;
 use zeroize::Zeroizing;
 
-use super::{Answer, AnyCall, Context, Pipeline, late_answer::LateAnswer};
+use super::{AnyCall, CallResponse, Context, Pipeline, deferred_response::DeferredResponse};
 use crate::{
     effects::{
-        credentials::{Credentials, MadeCredential, Rule, commit},
+        credentials::{CreationResult, CredentialManager, TxnPlanner, commit},
         passwords,
     },
     error::Error,
     limits::{
-        ACTIVE_ANSWER_MS_MAX, AWS_ISSUE_BEGIN_MS_MAX, CREDENTIAL_END_WAIT_MS_MAX,
+        ACTIVE_WAIT_MARGIN_MS_MAX, AWS_ISSUE_BEGIN_MS_MAX, CREDENTIAL_REVOCATION_WAIT_MS_MAX,
         DATABASE_ISSUE_BEGIN_MS_MAX, DATABASE_STATEMENT_MS_MAX,
     },
     periodic,
@@ -42,141 +44,143 @@ use crate::{
 
 /// The polling interval while waiting for revocations. Polling is needed because leases under a
 /// prefix are cleaned up in steps.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Pipeline {
     /// Runs a call's follow-up, and then returns its response.
     pub(super) async fn follow_up(
         &self,
         follow_up: FollowUp,
-        (call, answer): (&dyn AnyCall, Answer),
+        (call, response): (&dyn AnyCall, CallResponse),
         context: &Context,
-    ) -> Result<Answer, Error> {
+    ) -> Result<CallResponse, Error> {
         let (state, credentials) = (&self.state, &self.external_work.credentials);
         match follow_up {
             FollowUp::Issue(issue) => {
-                let (caller, told) = oneshot::channel();
-                let (planned, late) = match issue.making.is_drawn_there() {
-                    true => (None, Some(self.late(call, context, answer))),
-                    false => (Some(answer), None),
+                let (caller, result_receiver) = oneshot::channel();
+                let (planned, late) = match issue.create.generates_secret_externally() {
+                    true => (None, Some(self.defer_response(call, context, response))),
+                    false => (Some(response), None),
                 };
-                let issuing = Issuing {
+                let task = IssueTask {
                     state: state.clone(),
                     credentials: Arc::clone(credentials),
                     issue: *issue,
                     late,
                 };
-                tokio::spawn(issuing.run(caller));
-                let completed = match timeout_at(context.deadline, told).await {
+                tokio::spawn(task.run(caller));
+                let completed = match timeout_at(context.deadline, result_receiver).await {
                     Ok(Ok(outcome)) => outcome?,
                     Ok(Err(_)) => return Err(Error::active_node_lost(Applied::Maybe)),
                     Err(_) => return Err(Error::deadline(Applied::Maybe)),
                 };
                 match (planned, completed) {
-                    (_, Some(completed)) => Answer::recorded(&completed),
+                    (_, Some(completed)) => CallResponse::from_saved(&completed),
                     (Some(planned), None) => Ok(planned),
                     (None, None) => Err(Error::internal("the response was never completed")),
                 }
             }
             FollowUp::Rotate(rotation) => {
                 let (state, credentials) = (state.clone(), Arc::clone(credentials));
-                let changing = tokio::spawn(async move {
-                    passwords::change(&state, &credentials, &rotation).await
+                let rotation_task = tokio::spawn(async move {
+                    passwords::rotate(&state, &credentials, &rotation).await
                 });
-                match timeout_at(context.deadline, changing).await {
-                    Ok(Ok(outcome)) => outcome.map(|()| answer),
+                match timeout_at(context.deadline, rotation_task).await {
+                    Ok(Ok(outcome)) => outcome.map(|()| response),
                     Ok(Err(_)) => Err(Error::active_node_lost(Applied::Maybe)),
                     Err(_) => Err(Error::deadline(Applied::Maybe)),
                 }
             }
             FollowUp::Reset(connection) => {
                 credentials.databases.reset(&connection);
-                Ok(answer)
+                Ok(response)
             }
             FollowUp::Periodic(mount) => {
                 let (state, credentials) = (state.clone(), Arc::clone(credentials));
                 let work =
-                    tokio::spawn(async move { periodic::now(&state, &credentials, mount).await });
-                let margin = Duration::from_millis(ACTIVE_ANSWER_MS_MAX);
+                    tokio::spawn(
+                        async move { periodic::run_now(&state, &credentials, mount).await },
+                    );
+                let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
                 let until = context.deadline.checked_sub(margin);
                 // The transaction has committed, whatever the result of this task.
                 let _ = timeout_at(until.unwrap_or(context.deadline), work).await;
-                Ok(answer)
+                Ok(response)
             }
-            FollowUp::End(end) => {
-                wait_for_end(state, credentials, &end, context.deadline).await?;
-                Ok(answer)
+            FollowUp::Revoke(revocation) => {
+                wait_for_revocation(state, credentials, &revocation, context.deadline).await?;
+                Ok(response)
             }
         }
     }
 }
 
 /// The creation of one external credential.
-struct Issuing {
+struct IssueTask {
     state: State,
-    credentials: Arc<Credentials>,
-    issue: Issue,
+    credentials: Arc<CredentialManager>,
+    issue: PendingCredential,
     /// The response, if it can only be completed once the credential exists.
-    late: Option<LateAnswer>,
+    late: Option<DeferredResponse>,
 }
 
 /// The completed response, if it had to be completed.
-type Outcome = Result<Option<RecordedAnswer>, Error>;
+type IssueOutcome = Result<Option<SavedResponse>, Error>;
 
-impl Issuing {
-    async fn run(self, caller: oneshot::Sender<Outcome>) {
-        let begin_ms_max = match self.issue.making {
-            Making::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,
-            Making::Postgres(_) => DATABASE_ISSUE_BEGIN_MS_MAX,
+impl IssueTask {
+    async fn run(self, caller: oneshot::Sender<IssueOutcome>) {
+        let begin_ms_max = match self.issue.create {
+            CreateCredential::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,
+            CreateCredential::Postgres(_) => DATABASE_ISSUE_BEGIN_MS_MAX,
         };
-        let latest = self.issue.began.get() + begin_ms_max;
+        let latest = self.issue.started_at.get() + begin_ms_max;
         let node = &self.state.node;
         // After this time, the next active node may treat the attempt as abandoned.
         let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-        let (making, lease) = (&self.issue.making, &self.issue.lease);
-        let making =
+        let (creation, lease) = (&self.issue.create, &self.issue.lease);
+        let creation =
             self.credentials
-                .make((making, lease, node.cluster_id()), &is_in_time, deadline);
-        let (answer, made) = making.await;
+                .create((creation, lease, node.cluster_id()), &is_in_time, deadline);
+        let (result, created) = creation.await;
         // With a request ID, a caller that has disconnected can still fetch the response.
         let is_wanted = !caller.is_closed() || self.issue.request.is_some();
-        let outcome = match answer {
-            MadeCredential::Done(drawn) if is_wanted => self.confirm(drawn).await,
-            MadeCredential::Done(_) => {
-                self.abandon(made).await;
+        let outcome = match result {
+            CreationResult::Done(generated) if is_wanted => self.confirm(generated).await,
+            CreationResult::Done(_) => {
+                self.abandon(created).await;
                 Err(Error::deadline(Applied::No))
             }
-            MadeCredential::Refused(problem) => {
-                self.abandon(made).await;
+            CreationResult::Rejected(problem) => {
+                self.abandon(created).await;
                 let message = format!("the external system rejected the request: {problem}");
                 let code = Code::FailedPrecondition;
                 Err(Error::new(code, "SYSTEM_REFUSED", message))
             }
-            MadeCredential::Unreachable(problem) => {
-                self.abandon(made).await;
+            CreationResult::Unreachable(problem) => {
+                self.abandon(created).await;
                 let message = format!("failed to reach the external system: {problem}");
                 Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
             }
         };
-        let is_made = outcome.is_ok();
-        if caller.send(outcome).is_err() && is_made && self.issue.request.is_none() {
+        let is_issued = outcome.is_ok();
+        if caller.send(outcome).is_err() && is_issued && self.issue.request.is_none() {
             // The caller is gone and cannot fetch the response, so revoke the credential.
-            self.abandon(Made::Yes).await;
+            self.abandon(CreationOutcome::Finished).await;
         }
     }
 
     /// Extends the lease to its full TTL, and saves the response under the request ID.
-    async fn confirm(&self, drawn: Option<Zeroizing<Vec<u8>>>) -> Outcome {
-        let (issue, lives) = (&self.issue, AtomicBool::new(false));
+    async fn confirm(&self, generated: Option<Zeroizing<Vec<u8>>>) -> IssueOutcome {
+        let (issue, is_valid) = (&self.issue, AtomicBool::new(false));
         let completed = Mutex::new(None);
-        let confirm: Rule<'_> = &|context, random| {
+        let confirm: TxnPlanner<'_> = &|context, random| {
             let plan = credential::confirm(context, &issue.lease, random)?;
             let mut txn = plan.txn;
-            lives.store(plan.response, Relaxed);
-            let late = match (&self.late, &drawn) {
-                (Some(late), Some(drawn)) if plan.response => {
-                    Some(late.finish(context, drawn, &mut txn)?)
+            is_valid.store(plan.response, Relaxed);
+            let late = match (&self.late, &generated) {
+                (Some(late), Some(generated)) if plan.response => {
+                    Some(late.finish(context, generated, &mut txn)?)
                 }
                 _ => None,
             };
@@ -186,17 +190,17 @@ impl Issuing {
                 .clone_from(&late);
             match &issue.request {
                 Some(request) if plan.response => {
-                    let answer = late.unwrap_or_else(|| request.answer.clone());
-                    request.finish(context.view, &mut txn, answer, context.now, random)?;
+                    let response = late.unwrap_or_else(|| request.response.clone());
+                    request.finish(context.view, &mut txn, response, context.now, random)?;
                 }
-                Some(request) => request.forget(context.view, &mut txn)?,
+                Some(request) => request.abandon(context.view, &mut txn)?,
                 None => {}
             }
             Ok(txn)
         };
         let committed = commit(&self.state, confirm).await;
-        committed.map_err(Error::behind_a_commit)?;
-        match lives.load(Relaxed) {
+        committed.map_err(Error::after_commit)?;
+        match is_valid.load(Relaxed) {
             true => Ok(completed
                 .into_inner()
                 .unwrap_or_else(PoisonError::into_inner)),
@@ -209,12 +213,12 @@ impl Issuing {
     }
 
     /// Revokes the lease now. If that fails, the lease expires soon anyway.
-    async fn abandon(&self, made: Made) {
+    async fn abandon(&self, created: CreationOutcome) {
         let issue = &self.issue;
-        let abandon: Rule<'_> = &|context, random| {
-            let mut txn = credential::abandon(context, &issue.lease, made, random)?;
+        let abandon: TxnPlanner<'_> = &|context, random| {
+            let mut txn = credential::abandon(context, &issue.lease, created, random)?;
             if let Some(request) = &issue.request {
-                request.forget(context.view, &mut txn)?;
+                request.abandon(context.view, &mut txn)?;
             }
             Ok(txn)
         };
@@ -228,58 +232,66 @@ impl Issuing {
 }
 
 /// Waits, for a bounded time, until credentials have been revoked in their external systems.
-async fn wait_for_end(
+async fn wait_for_revocation(
     state: &State,
-    credentials: &Credentials,
-    end: &End,
+    credentials: &CredentialManager,
+    revocation: &AwaitedRevocation,
     deadline: Instant,
 ) -> Result<(), Error> {
     let since = Instant::now();
-    let most = since + Duration::from_millis(CREDENTIAL_END_WAIT_MS_MAX);
-    let margin = Duration::from_millis(ACTIVE_ANSWER_MS_MAX);
-    let until = most.min(deadline.checked_sub(margin).unwrap_or(since));
-    let (mut progress, mut began) = (credentials.progress(), None);
+    let max_wait = since + Duration::from_millis(CREDENTIAL_REVOCATION_WAIT_MS_MAX);
+    let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
+    let until = max_wait.min(deadline.checked_sub(margin).unwrap_or(since));
+    let (mut progress, mut started_at) = (credentials.progress(), None);
     loop {
-        let (now, Some(pending)) = look(state, &end.of, deadline).await? else {
+        let (now, Some(pending)) =
+            pending_revocations(state, &revocation.credentials, deadline).await?
+        else {
             return Ok(());
         };
-        if began.is_none() {
-            began = Some(now);
+        if started_at.is_none() {
+            started_at = Some(now);
             commit(state, &|context, random| {
-                Ok(credential::hurry(context, &end.of, random)?)
+                Ok(credential::retry_now(
+                    context,
+                    &revocation.credentials,
+                    random,
+                )?)
             })
             .await?;
-            credentials.hurry(&pending.connections);
+            credentials.retry_now(&pending.connections);
         }
-        let refused = pending.refused.filter(|(_, at)| Some(*at) >= began);
-        let problem = refused.map(|(problem, _)| problem);
-        let problem = problem.or_else(|| credentials.away_since(&pending.connections, since));
+        let rejection = pending
+            .last_failure
+            .filter(|(_, at)| Some(*at) >= started_at);
+        let problem = rejection.map(|(problem, _)| problem);
+        let problem = problem.or_else(|| credentials.outage_since(&pending.connections, since));
         let is_late = Instant::now() >= until;
-        if end.force
-            && let EndOf::Prefix(prefix, _) = &end.of
+        if revocation.force
+            && let RevocationTarget::Prefix(prefix, _) = &revocation.credentials
             && (problem.is_some() || is_late)
         {
             tracing::warn!(
                 "force-revoking leases: their credentials may remain in the external system"
             );
-            let let_go: Rule<'_> =
-                &|context, _| Ok(credential::let_go(context, prefix, CLEANUP_ROWS_MAX)?);
-            if commit(state, let_go).await? {
+            let force_revoke: TxnPlanner<'_> =
+                &|context, _| Ok(credential::force_delete(context, prefix, CLEANUP_ROWS_MAX)?);
+            if commit(state, force_revoke).await? {
                 continue;
             }
         }
-        let why = match (problem, is_late) {
+        let cause = match (problem, is_late) {
             (Some(problem), _) => problem,
             (None, true) => "timed out waiting".to_owned(),
             (None, false) => {
-                let next = (Instant::now() + LOOK_EVERY).min(until);
+                let next = (Instant::now() + POLL_INTERVAL).min(until);
                 let _ = timeout_at(next, progress.changed()).await;
                 continue;
             }
         };
         let message = format!(
             "the leases are revoked, but their credentials have not been removed from the \
-             external system yet ({why}); removal will be retried, or use revoke-force to \
+             external system yet ({cause}); removal will be retried, or use revoke-force to \
              abandon them"
         );
         let reason = "CREDENTIAL_NOT_ENDED";
@@ -291,16 +303,16 @@ async fn wait_for_end(
 }
 
 /// Returns the current cluster time, and the revocations that are still pending, if any.
-async fn look(
+async fn pending_revocations(
     state: &State,
-    end: &EndOf,
+    revocation: &RevocationTarget,
     deadline: Instant,
-) -> Result<(UnixMillis, Option<Pending>), Error> {
+) -> Result<(UnixMillis, Option<PendingRevocations>), Error> {
     let pinned = state.pin(false, deadline).await?;
     let keys = state.keys.get().ok_or_else(Error::sealed)?;
     let view = View::new(&pinned.state, &keys.barrier);
-    let bounds = state.ttl.load_full();
-    let context = pinned.context(&view, &keys, &bounds, &(), None);
-    let pending = credential::pending(context, end)?;
+    let ttl = state.ttl.load_full();
+    let context = pinned.context(&view, &keys, &ttl, &(), None);
+    let pending = credential::pending(context, revocation)?;
     Ok((pinned.now, pending))
 }

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use tonic::{ConnectError, Request, Status};
 use tonic_types::StatusExt;
 
-use super::{Access, Answer, CallKind, Context};
+use super::{Access, CallKind, CallResponse, Context};
 use crate::{error::Error, limits::FORWARD_GRACE_MS};
 
 /// Sends a call to the leader and returns its response.
@@ -36,29 +36,29 @@ pub async fn send(
     kind: CallKind,
     body: Bytes,
     context: &Context,
-) -> Result<Answer, Status> {
+) -> Result<CallResponse, Status> {
     // Reading a secret can create one, such as a database user.
     let access = match kind.method == <v1::ReadRequest as Rpc>::METHOD {
         true => Access::Write,
         false => kind.access,
     };
     let leadership = *node.leadership().borrow();
-    let (channel, call) = to_leader(node, kind.method, body, context)?;
-    let left = Duration::from_millis(call.timeout_ms);
+    let (channel, call) = prepare_forward(node, kind.method, body, context)?;
+    let remaining = Duration::from_millis(call.timeout_ms);
     let mut request = Request::new(call);
-    request.set_timeout(left);
+    request.set_timeout(remaining);
     let mut client = ForwardServiceClient::new(channel)
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
     let outcome = tokio::select! {
         biased;
-        outcome = tokio::time::timeout(left, client.forward(request)) => outcome,
-        () = leader_gone(node, leadership) => return Err(Error::active_node_lost(maybe(access)).into()),
+        outcome = tokio::time::timeout(remaining, client.forward(request)) => outcome,
+        () = leader_gone(node, leadership) => return Err(Error::active_node_lost(applied_if_lost(access)).into()),
     };
     match outcome {
-        Ok(Ok(answer)) => {
-            let answer = answer.into_inner();
-            Ok(Answer::of(answer.body, answer.wrap_info)?)
+        Ok(Ok(response)) => {
+            let response = response.into_inner();
+            Ok(CallResponse::from_parts(response.body, response.wrap_info)?)
         }
         // The leader is sealed or not initialized, so there is no active node.
         Ok(Err(status)) if has_reason(&status, &["SEALED", "NOT_INITIALIZED"]) => {
@@ -67,8 +67,8 @@ pub async fn send(
         // A status with details is the leader's own error. One without comes from the transport.
         Ok(Err(status)) if !status.details().is_empty() => Err(status),
         Ok(Err(status)) if never_sent(&status) => Err(Error::no_active_node().into()),
-        Ok(Err(status)) => Err(lost(access, &status)),
-        Err(_) => Err(Error::deadline(maybe(access)).into()),
+        Ok(Err(status)) => Err(response_lost(access, &status)),
+        Err(_) => Err(Error::deadline(applied_if_lost(access)).into()),
     }
 }
 
@@ -93,7 +93,7 @@ async fn leader_gone(node: &Node, leadership: Leadership) {
 ///
 /// # Errors
 /// No other node is known to be the leader.
-pub fn to_leader(
+pub fn prepare_forward(
     node: &Node,
     method: &'static str,
     body: Bytes,
@@ -107,7 +107,7 @@ pub fn to_leader(
     let channel = node
         .peer_channel(leader)
         .map_err(|_| Status::from(Error::no_active_node()))?;
-    let left = context.deadline.saturating_duration_since(Instant::now());
+    let remaining = context.deadline.saturating_duration_since(Instant::now());
     let call = ForwardRequest {
         // A higher format makes a node without wrapping support reject the call, instead of
         // returning an unwrapped response.
@@ -116,7 +116,7 @@ pub fn to_leader(
         body,
         token: context.token_bytes(),
         remote_address: context.remote.clone(),
-        timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+        timeout_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
         trace_id: context.trace_id.clone(),
         all_pages: context.options.list.all_pages,
         open_rekey: context.unauthenticated_access.rekey,
@@ -138,7 +138,7 @@ pub fn to_leader(
             .raw_parameters
             .as_ref()
             .map(|raw_parameters| raw_parameters.0.clone()),
-        audited_headers: (context.audit.noted().headers.into_iter())
+        audited_headers: (context.audit.details().headers.into_iter())
             .map(|header| ForwardHeader {
                 name: header.name,
                 value: header.value,
@@ -154,8 +154,8 @@ pub fn to_leader(
 }
 
 /// Returns whether a call failed because no node is active, in which case it was not started.
-pub fn found_nobody(refusal: &Status) -> bool {
-    has_reason(refusal, &["NO_ACTIVE_NODE"])
+pub fn is_no_active_node(status: &Status) -> bool {
+    has_reason(status, &["NO_ACTIVE_NODE"])
 }
 
 /// Returns whether a status has one of these reasons.
@@ -180,15 +180,15 @@ pub fn never_sent(status: &Status) -> bool {
     false
 }
 
-fn maybe(access: Access) -> Applied {
+fn applied_if_lost(access: Access) -> Applied {
     match access {
-        Access::Read | Access::Here => Applied::No,
+        Access::Read | Access::Local => Applied::No,
         Access::Write | Access::Routed => Applied::Maybe,
     }
 }
 
 /// Returns the error for a forwarded call whose response was lost.
-pub fn lost(access: Access, status: &Status) -> Status {
+pub fn response_lost(access: Access, status: &Status) -> Status {
     tracing::debug!(code = ?status.code(), "no response from the active node to a forwarded request");
-    Error::active_node_lost(maybe(access)).into()
+    Error::active_node_lost(applied_if_lost(access)).into()
 }

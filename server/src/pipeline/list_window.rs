@@ -18,12 +18,16 @@ impl ListWindow {
     }
 
     /// Keeps only the rows whose names are visible.
-    pub fn show<R>(rows: &mut Vec<R>, name: impl Fn(&R) -> String, shows: &dyn Fn(&str) -> bool) {
-        rows.retain(|row| shows(&name(row)));
+    pub fn retain_visible<R>(
+        rows: &mut Vec<R>,
+        name: impl Fn(&R) -> String,
+        is_visible: &dyn Fn(&str) -> bool,
+    ) {
+        rows.retain(|row| is_visible(&name(row)));
     }
 
     /// Returns the window extended by one name, which shows whether the list continues.
-    pub fn and_one_more(&self) -> Self {
+    pub fn with_lookahead(&self) -> Self {
         Self {
             after: self.after.clone(),
             limit: self.limit.map(|limit| limit.saturating_add(1)),
@@ -32,16 +36,16 @@ impl ListWindow {
 
     /// Sorts and deduplicates the rows by name, and keeps those in the window. Returns the last
     /// name if later rows were dropped, or else an empty string.
-    pub fn keep<R>(&self, rows: &mut Vec<R>, name: impl Fn(&R) -> String) -> String {
+    pub fn apply<R>(&self, rows: &mut Vec<R>, name: impl Fn(&R) -> String) -> String {
         if let Some(after) = &self.after {
             rows.retain(|row| name(row) > *after);
         }
         rows.sort_by_cached_key(&name);
         rows.dedup_by(|one, before| name(one) == name(before));
         let limit = self.limit.unwrap_or(usize::MAX);
-        let goes_on = rows.len() > limit;
+        let has_more = rows.len() > limit;
         rows.truncate(limit);
-        let last = rows.last().filter(|_| goes_on);
+        let last = rows.last().filter(|_| has_more);
         last.map(name).unwrap_or_default()
     }
 }
@@ -51,8 +55,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_is_cut_out_of_the_whole() {
-        for (after, limit, wanted, goes_on_behind) in [
+    fn window_selects_sorted_range() {
+        for (after, limit, expected, next_after) in [
             (None, None, "a b/ c d", ""),
             (Some("b/"), None, "c d", ""),
             (Some("b"), None, "b/ c d", ""),
@@ -67,9 +71,9 @@ mod tests {
                 limit,
             };
             let mut rows = ["d", "b/", "a", "b/", "c", "a"].to_vec();
-            let last = window.keep(&mut rows, |name| (*name).to_owned());
-            assert_eq!(rows.join(" "), wanted, "{window:?}");
-            assert_eq!(last, goes_on_behind, "{window:?}");
+            let last = window.apply(&mut rows, |name| (*name).to_owned());
+            assert_eq!(rows.join(" "), expected, "{window:?}");
+            assert_eq!(last, next_after, "{window:?}");
         }
     }
 }

@@ -22,30 +22,35 @@ pub(super) fn plan<C: Call>(
     let acl = permit.caller().entry().acl(permit.context())?;
     let rules = acl.list_rules(&permit.action().required_access().path);
     let rows = rules.as_ref().and_then(|rules| rules.page_rows());
-    let show = |answer: &mut C::Answer| match &rules {
-        Some(rules) if rules.hides() && !call.show(answer, &|name| rules.shows(name)) => {
-            Err(unkept())
+    let filter = |response: &mut C::Answer| match &rules {
+        Some(rules)
+            if rules.filters_names()
+                && !call.filter_names(response, &|name| rules.is_visible(name)) =>
+        {
+            Err(unenforceable_constraint())
         }
         _ => Ok(()),
     };
     if options.all_pages || !options.window.is_all() {
-        let window = bounded(options, rows)?;
-        return all_pages::plan(call, &window, &show, permit, scope);
+        let window = limit_window(options, rows)?;
+        return all_pages::plan(call, &window, &filter, permit, scope);
     }
     let mut planned = match rows {
         None => call.plan(permit, scope)?,
         Some(rows) => {
-            let page = call.with_page_size(rows.get()).ok_or_else(unkept)?;
+            let page = call
+                .with_page_size(rows.get())
+                .ok_or_else(unenforceable_constraint)?;
             page.plan(permit, scope)?
         }
     };
-    show(&mut planned.answer)?;
+    filter(&mut planned.response)?;
     Ok(planned)
 }
 
 /// Applies a policy's page size to the requested window. A missing limit defaults to it. A larger
 /// limit is denied for an unpaginated list, and lowered for a single page.
-fn bounded(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow, Error> {
+fn limit_window(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow, Error> {
     let mut window = options.window.clone();
     let Some(rows) = rows.map(|rows| rows.get() as usize) else {
         return Ok(window);
@@ -64,7 +69,7 @@ fn bounded(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow
 }
 
 /// Returns the error for a list that has no pages or no names, and so cannot enforce the policy.
-fn unkept() -> Error {
+fn unenforceable_constraint() -> Error {
     let message =
         "permission denied: a policy sets a list constraint that this endpoint cannot enforce";
     Error::new(Code::PermissionDenied, "PERMISSION_DENIED", message)
@@ -75,17 +80,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_is_no_longer_than_a_policy_allows() {
+    fn window_is_limited_by_policy() {
         let bounded = |all_pages, limit, rows| {
             let window = ListWindow {
                 after: Some("a".into()),
                 limit,
             };
-            let window = bounded(&ListOptions { all_pages, window }, NonZeroU32::new(rows)).ok()?;
+            let window =
+                limit_window(&ListOptions { all_pages, window }, NonZeroU32::new(rows)).ok()?;
             assert_eq!(window.after.as_deref(), Some("a"));
             Some(window.limit)
         };
-        for (all_pages, limit, wanted) in [
+        for (all_pages, limit, expected) in [
             (true, None, Some(Some(50))),
             (true, Some(50), Some(Some(50))),
             (true, Some(7), Some(Some(7))),
@@ -95,7 +101,7 @@ mod tests {
         ] {
             assert_eq!(
                 bounded(all_pages, limit, 50),
-                wanted,
+                expected,
                 "{all_pages} {limit:?}"
             );
         }

@@ -3,32 +3,36 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_backends::{FailedLogins, LoginAttempt, lock, question::Answers};
+use tenure_backends::{FailedLogins, LoginAttempt, external_call::ExternalCalls, lock};
 use tenure_core::types::UnixMillis;
 use tokio::time::Instant;
 
-use super::{Answer, Pipeline};
+use super::{CallResponse, Pipeline};
 use crate::{error::Error, random::SystemRandom, state::State};
 
 /// The timeout for committing a lock. If the commit fails, the user is still locked, but only on
 /// this node.
-const LOCK_WAIT: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Pipeline {
     /// Counts the outcome of a call, if it was a login. The lock is committed in the background,
     /// because the response time would otherwise reveal whether the user exists.
-    pub(super) fn count_login(&self, answers: &Answers, outcome: &Result<Answer, Error>) {
-        let refusal = outcome.as_ref().err().map(|error| error.reason);
+    pub(super) fn count_login(
+        &self,
+        external_results: &ExternalCalls,
+        outcome: &Result<CallResponse, Error>,
+    ) {
+        let error_reason = outcome.as_ref().err().map(|error| error.reason);
         let now = UnixMillis::new(self.state.node.cluster_time_ms());
-        let Some(attempt) = answers.ended(refusal, now) else {
+        let Some(attempt) = external_results.record_outcome(error_reason, now) else {
             return;
         };
-        let (state, failed) = (
+        let (state, failed_logins) = (
             self.state.clone(),
             Arc::clone(&self.external_work.failed_logins),
         );
         tokio::spawn(async move {
-            if let Err(error) = lock_user(&state, &failed, &attempt).await {
+            if let Err(error) = lock_user(&state, &failed_logins, &attempt).await {
                 tracing::warn!(
                     reason = error.reason,
                     mount = attempt.mount_path,
@@ -42,14 +46,14 @@ impl Pipeline {
 
 async fn lock_user(
     state: &State,
-    failed: &FailedLogins,
+    failed_logins: &FailedLogins,
     attempt: &LoginAttempt,
 ) -> Result<(), Error> {
-    let deadline = Instant::now() + LOCK_WAIT;
-    let bounds = state.ttl.load_full();
+    let deadline = Instant::now() + LOCK_TIMEOUT;
+    let ttl = state.ttl.load_full();
     let locked = state.commit(deadline, |pinned, view, keys| {
-        let context = pinned.context(view, keys, &bounds, &(), None);
-        let txn = lock(context, attempt, failed, &mut SystemRandom)?;
+        let context = pinned.context(view, keys, &ttl, &(), None);
+        let txn = lock(context, attempt, failed_logins, &mut SystemRandom)?;
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });
     if locked.await? {
@@ -58,7 +62,7 @@ async fn lock_user(
             name = attempt.display_name,
             "locked out after too many failed logins"
         );
-        failed.forget(attempt.hash);
+        failed_logins.forget(attempt.hash);
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use super::{AnyCall, CallParameters, Context, Pipeline, Scope, UnauthenticatedSc
 use crate::error::Error;
 
 /// How long the standby waits for a current state before it falls back to its local state.
-const READ_WAIT: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The response of every release to a forwarded method that it does not know.
 pub const UNKNOWN_FORWARDED_METHOD: &str = "no call of this name is forwarded";
@@ -42,24 +42,24 @@ impl Pipeline {
     }
 
     async fn plan_and_discard(&self, call: &dyn AnyCall, context: &Context) -> Result<(), Error> {
-        let soon = context.deadline.min(Instant::now() + READ_WAIT);
-        let pinned = match self.state.pin(true, soon).await {
+        let read_deadline = context.deadline.min(Instant::now() + READ_TIMEOUT);
+        let pinned = match self.state.pin(true, read_deadline).await {
             Ok(pinned) => pinned,
             Err(_) => self.state.pin(false, context.deadline).await?,
         };
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
-        let bounds = self.state.ttl.load();
+        let ttl_config = self.state.ttl.load();
         let token_context = token::Context {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
-            ..pinned.context(&view, &keys, &bounds, &parameters, context.address())
+            ..pinned.context(&view, &keys, &ttl_config, &parameters, context.address())
         };
-        let answers = self.external_work.answers();
+        let external_results = self.external_work.new_results();
         let unauthenticated = UnauthenticatedScope {
             context: token_context,
             token: context.token().ok(),
-            answers: &answers,
+            external_results: &external_results,
         };
         if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
             return planned.map(drop);
@@ -69,7 +69,7 @@ impl Pipeline {
             context: token_context,
             caller: &caller,
             deadline: context.deadline,
-            answers: &answers,
+            external_results: &external_results,
         })?;
         permitted.plan(&context.options.list).map(drop)
     }

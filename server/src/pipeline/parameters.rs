@@ -11,7 +11,7 @@ use prost_reflect::{
     ReflectMessage, Value as Wire,
 };
 use tenure_backends::json::read_parameters;
-use tenure_core::policy::{self, Number, Parameters, Reading, Value};
+use tenure_core::policy::{self, Normalization, Number, Parameters, Value};
 
 use super::AnyCall;
 
@@ -38,24 +38,24 @@ impl<'a> CallParameters<'a> {
 
 impl policy::RequestParameters for CallParameters<'_> {
     fn parameters(&self) -> Parameters<'_> {
-        let Some(taken) = taken(self.call) else {
+        let Some(parsed) = message_parameters(self.call) else {
             return Parameters::unreadable();
         };
         match self.raw_parameters {
-            None => taken,
+            None => parsed,
             Some(RawParameters(text)) if text.is_empty() => {
-                taken.spelled(Some(Parameters::default()))
+                parsed.with_raw(Some(Parameters::default()))
             }
             Some(RawParameters(text)) => {
                 let text = std::str::from_utf8(text).ok();
-                taken.spelled(text.and_then(read_parameters))
+                parsed.with_raw(text.and_then(read_parameters))
             }
         }
     }
 }
 
 /// Returns the fields that are set, or `None` if the message does not match its descriptor.
-fn taken(call: &dyn AnyCall) -> Option<Parameters<'static>> {
+fn message_parameters(call: &dyn AnyCall) -> Option<Parameters<'static>> {
     static POOL: LazyLock<Option<DescriptorPool>> =
         LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
     let mut parameters = Parameters::default();
@@ -72,7 +72,7 @@ fn taken(call: &dyn AnyCall) -> Option<Parameters<'static>> {
 fn add_all(message: &DynamicMessage, parameters: &mut Parameters<'static>) {
     let kind = message.descriptor();
     for (field, value) in message.fields() {
-        if let Some(name) = name(kind.name(), field.name()) {
+        if let Some(name) = policy_name(kind.name(), field.name()) {
             add(name, &field, value, parameters);
         }
     }
@@ -85,8 +85,8 @@ fn add(
     parameters: &mut Parameters<'static>,
 ) {
     let Wire::Message(inner) = value else {
-        let reading = reading(field);
-        return parameters.take(name, shown(&field.kind(), value), reading);
+        let reading = normalization(field);
+        return parameters.push_normalized(name, to_policy_value(&field.kind(), value), reading);
     };
     let kind = inner.descriptor();
     if kind.full_name() == "google.protobuf.Duration" {
@@ -96,13 +96,13 @@ fn add(
         // Round a duration under one second up, as the handlers do, so that it does not count as
         // zero.
         let seconds = seconds.max(i64::from(seconds == 0 && nanos > 0));
-        let seconds = Value::Number(Number::whole(seconds.into()));
-        return parameters.take(name, seconds, Reading::Duration);
+        let seconds = Value::Number(Number::integer(seconds.into()));
+        return parameters.push_normalized(name, seconds, Normalization::Duration);
     }
     if let Some(list) = only_list(&kind) {
         // A wrapper for an optional list, where empty differs from absent.
-        let items = shown(&list.kind(), &inner.get_field(&list));
-        return parameters.take(name, items, reading(field));
+        let items = to_policy_value(&list.kind(), &inner.get_field(&list));
+        return parameters.push_normalized(name, items, normalization(field));
     }
     if kind.package_name() == "google.protobuf" {
         return parameters.push(name, Value::Map(Default::default()));
@@ -114,7 +114,7 @@ fn add(
         add_all(inner, &mut inside);
         if !inside.is_empty() {
             parameters.push(name, Value::Map(Default::default()));
-            parameters.take_inside(inside);
+            parameters.extend_nested(inside);
         }
         return;
     }
@@ -129,7 +129,7 @@ fn only_list(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
 
 /// Returns the name that policies use for a field, as in Vault and OpenBao. Returns `None` if the
 /// field is part of the path or only controls the response.
-fn name(message: &str, field: &str) -> Option<Cow<'static, str>> {
+fn policy_name(message: &str, field: &str) -> Option<Cow<'static, str>> {
     Some(match (message, field) {
         (_, "request_id" | "page_size" | "page_token")
         | (_, "look" | "listing" | "uuid" | "prefix" | "irrevocable" | "force" | "target")
@@ -151,22 +151,22 @@ fn name(message: &str, field: &str) -> Option<Cow<'static, str>> {
 
 /// Returns how a field's values are normalized, so that different spellings of one value compare
 /// equal.
-fn reading(field: &FieldDescriptor) -> Reading {
+fn normalization(field: &FieldDescriptor) -> Normalization {
     match (field.kind(), field.name()) {
-        (_, "bound_cidrs") => Reading::Network,
-        (_, "path" | "paths" | "from" | "to" | "rate_limit_exempt_paths") => Reading::Path,
-        (_, "policies") => Reading::PolicyName,
-        (_, name) if name.contains("allowed_policies") => Reading::PolicyName,
-        (Kind::Bool, _) => Reading::Bool,
-        (Kind::String | Kind::Bytes | Kind::Enum(_) | Kind::Message(_), _) => Reading::Text,
-        _ => Reading::Number,
+        (_, "bound_cidrs") => Normalization::Network,
+        (_, "path" | "paths" | "from" | "to" | "rate_limit_exempt_paths") => Normalization::Path,
+        (_, "policies") => Normalization::PolicyName,
+        (_, name) if name.contains("allowed_policies") => Normalization::PolicyName,
+        (Kind::Bool, _) => Normalization::Bool,
+        (Kind::String | Kind::Bytes | Kind::Enum(_) | Kind::Message(_), _) => Normalization::Text,
+        _ => Normalization::Number,
     }
 }
 
-fn shown(kind: &Kind, value: &Wire) -> Value<'static> {
-    let number = |number: i128| Value::Number(Number::whole(number));
+fn to_policy_value(kind: &Kind, value: &Wire) -> Value<'static> {
+    let number = |number: i128| Value::Number(Number::integer(number));
     match value {
-        Wire::Bool(truth) => Value::Bool(*truth),
+        Wire::Bool(flag) => Value::Bool(*flag),
         Wire::I32(value) => number((*value).into()),
         Wire::I64(value) => number((*value).into()),
         Wire::U32(value) => number((*value).into()),
@@ -176,10 +176,15 @@ fn shown(kind: &Kind, value: &Wire) -> Value<'static> {
         Wire::String(text) => Value::Text(text.clone().into()),
         Wire::Bytes(bytes) => Value::Text(STANDARD.encode(bytes).into()),
         Wire::EnumNumber(value) => match kind {
-            Kind::Enum(kind) => Value::Text(word(kind, *value).into()),
+            Kind::Enum(kind) => Value::Text(enum_value_name(kind, *value).into()),
             _ => number((*value).into()),
         },
-        Wire::List(items) => Value::List(items.iter().map(|item| shown(kind, item)).collect()),
+        Wire::List(items) => Value::List(
+            items
+                .iter()
+                .map(|item| to_policy_value(kind, item))
+                .collect(),
+        ),
         // Policies cannot express a map value, so its content is never needed.
         Wire::Map(_) | Wire::Message(_) => Value::Map(Default::default()),
     }
@@ -190,9 +195,12 @@ fn float(value: f64) -> Value<'static> {
 }
 
 /// Returns Vault's name for an enum value: `default-service` for `ROLE_TOKEN_TYPE_DEFAULT_SERVICE`.
-fn word(kind: &EnumDescriptor, number: i32) -> String {
-    let none = kind.default_value();
-    let prefix = none.name().strip_suffix("UNSPECIFIED").unwrap_or_default();
+fn enum_value_name(kind: &EnumDescriptor, number: i32) -> String {
+    let unspecified = kind.default_value();
+    let prefix = unspecified
+        .name()
+        .strip_suffix("UNSPECIFIED")
+        .unwrap_or_default();
     let Some(value) = kind.get_value(number) else {
         return number.to_string();
     };

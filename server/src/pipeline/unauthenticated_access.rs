@@ -4,7 +4,7 @@
 use tenure_core::policy::Operation;
 use tonic::Code;
 
-use super::{Answer, AnyCall, Context, Pipeline, wrap::not_wrapped};
+use super::{AnyCall, CallResponse, Context, Pipeline, wrap::wrapping_unsupported};
 use crate::error::Error;
 
 /// The endpoints that a listener can allow without a token. See `config::UnauthenticatedAccess`.
@@ -19,30 +19,30 @@ pub enum UnauthenticatedEndpoint {
 impl Pipeline {
     /// Executes a call that the listener allows without a token. Returns `None` if it must run on
     /// the active node.
-    pub(super) async fn carry_out_for_anybody(
+    pub(super) async fn execute_unauthenticated(
         &self,
         call: &dyn AnyCall,
         context: &Context,
-    ) -> Result<Option<Answer>, Error> {
+    ) -> Result<Option<CallResponse>, Error> {
         // An authorized token is handled as usual. An invalid or unauthorized one counts as no
         // token.
         if context.token().is_ok() {
             match self
-                .carry_out_permitted(call, context, call.kind().access)
+                .execute_authorized(call, context, call.kind().access)
                 .await
             {
                 Err(error)
                     if matches!(error.code, Code::Unauthenticated | Code::PermissionDenied) => {}
-                done => return done,
+                result => return result,
             }
         }
         if context.wrap.is_some() {
-            return Err(not_wrapped());
+            return Err(wrapping_unsupported());
         }
         drop(self.state.pin(true, context.deadline).await?);
         context.audit.set_unauthenticated(Operation::Update);
         self.audit_request(call, context, None).await?;
-        let done = self.act(call, context, (false, true), call.no_answer());
-        done.await.map(Some)
+        let result = self.run_effect(call, context, (false, true), call.default_response());
+        result.await.map(Some)
     }
 }

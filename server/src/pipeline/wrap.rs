@@ -5,14 +5,14 @@ use bytes::Bytes;
 use tenure_core::{
     quota, token,
     types::{Accessor, Secret, Ttl, TtlRequest},
-    wrapping::{self, Wrapped},
+    wrapping::{self, WrappingToken},
 };
 use tenure_edge::listen::Applied;
 use tenure_proto::v1;
 use tonic::{Code, Extensions, metadata::MetadataMap};
 use zeroize::Zeroizing;
 
-use super::{Answer, AnyCall, Context, ListWindow, Pipeline, Planned};
+use super::{AnyCall, CallResponse, Context, ListWindow, Pipeline, Planned};
 use crate::{
     error::Error,
     operations::convert::{duration, timestamp},
@@ -24,7 +24,7 @@ pub const WRAP_TTL: &str = "x-vault-wrap-ttl";
 
 /// A request's response wrapping settings.
 #[derive(Clone, Debug)]
-pub struct Wrap {
+pub struct WrapSettings {
     /// The wrapping token's TTL.
     pub ttl: Ttl,
     /// The HTTP request's path below `/v1`, or empty for a gRPC request.
@@ -35,21 +35,24 @@ pub struct Wrap {
 #[derive(Clone)]
 pub struct HttpPath(pub String);
 
-impl Wrap {
+impl WrapSettings {
     /// Reads the wrapping settings from a request. Returns `None` if it does not request wrapping.
     ///
     /// # Errors
     /// The header is not a valid TTL.
-    pub fn of(metadata: &MetadataMap, extensions: &Extensions) -> Result<Option<Self>, Error> {
-        let Some(asked) = metadata.get(WRAP_TTL) else {
+    pub fn from_request(
+        metadata: &MetadataMap,
+        extensions: &Extensions,
+    ) -> Result<Option<Self>, Error> {
+        let Some(requested) = metadata.get(WRAP_TTL) else {
             return Ok(None);
         };
-        let asked = asked.to_str().unwrap_or("?").trim();
-        let asked = asked
+        let requested = requested.to_str().unwrap_or("?").trim();
+        let requested = requested
             .parse::<TtlRequest>()
             .map_err(|error| Error::invalid_argument(format!("{WRAP_TTL}: {error}")))?;
         let path = extensions.get::<HttpPath>();
-        Ok(asked.asked().map(|ttl| Self {
+        Ok(requested.requested().map(|ttl| Self {
             ttl,
             path: path.map(|path| path.0.clone()).unwrap_or_default(),
         }))
@@ -65,7 +68,7 @@ pub struct ResponseToRender<'a> {
     /// The requested range of a list.
     pub window: &'a ListWindow,
     /// The response.
-    pub answer: Answer,
+    pub response: CallResponse,
 }
 
 /// A response in its HTTP JSON form.
@@ -80,7 +83,7 @@ pub struct RenderedResponse {
 pub type Render = fn(ResponseToRender<'_>) -> Result<Option<RenderedResponse>, Error>;
 
 /// Everything needed to wrap one call's response.
-pub(super) struct Wrapping {
+pub(super) struct ResponseWrapper {
     ttl: Ttl,
     path: String,
     method: &'static str,
@@ -88,52 +91,62 @@ pub(super) struct Wrapping {
     render: Render,
 }
 
-impl Wrapping {
+impl ResponseWrapper {
     /// Plans the wrapping token for a response. An empty response is returned unwrapped.
     pub(super) fn wrap(
         &self,
-        judged_by: token::Context<'_>,
-        answer: Answer,
-    ) -> Result<Planned<Answer>, Error> {
-        let answer = answer.into_bytes();
-        match self.render(answer.clone())? {
-            Some(rendered) => self.behind_token(judged_by, &rendered),
-            None => Ok(Planned::answer(Answer::encoded(answer))),
+        token_context: token::Context<'_>,
+        response: CallResponse,
+    ) -> Result<Planned<CallResponse>, Error> {
+        let response = response.into_bytes();
+        match self.render(response.clone())? {
+            Some(rendered) => self.create_wrapping_token(token_context, &rendered),
+            None => Ok(Planned::read_only(CallResponse::encoded(response))),
         }
     }
 
-    fn render(&self, answer: Bytes) -> Result<Option<RenderedResponse>, Error> {
+    fn render(&self, response: Bytes) -> Result<Option<RenderedResponse>, Error> {
         (self.render)(ResponseToRender {
             method: self.method,
             path: &self.path,
             window: &self.window,
-            answer: Answer::encoded(answer),
+            response: CallResponse::encoded(response),
         })
     }
 
-    fn behind_token(
+    fn create_wrapping_token(
         &self,
-        judged_by: token::Context<'_>,
+        token_context: token::Context<'_>,
         rendered: &RenderedResponse,
-    ) -> Result<Planned<Answer>, Error> {
-        let response = in_cubbyhole(&rendered.json)?;
-        let made = wrapping::wrap(judged_by, &self.path, self.ttl, response, &mut SystemRandom)?;
+    ) -> Result<Planned<CallResponse>, Error> {
+        let stored = to_cubbyhole(&rendered.json)?;
+        let created = wrapping::wrap(
+            token_context,
+            &self.path,
+            self.ttl,
+            stored,
+            &mut SystemRandom,
+        )?;
         let info = v1::WrapInfo {
             wrapped_accessor: rendered.accessor.clone(),
-            ..wrap_info(made.response)
+            ..wrap_info(created.response)
         };
         Ok(Planned {
-            txn: made.txn,
-            answer: Answer::wrapped(info),
+            txn: created.txn,
+            response: CallResponse::wrapped(info),
         })
     }
 }
 
 impl Pipeline {
     /// Returns the wrapper for a call's response, if the caller requested wrapping.
-    pub(super) fn wrapping(&self, call: &dyn AnyCall, context: &Context) -> Option<Wrapping> {
+    pub(super) fn wrapping(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+    ) -> Option<ResponseWrapper> {
         let wrap = context.wrap.as_ref()?;
-        Some(Wrapping {
+        Some(ResponseWrapper {
             ttl: wrap.ttl,
             path: match wrap.path.as_str() {
                 "" => call.path(),
@@ -150,9 +163,9 @@ impl Pipeline {
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        judged_by: token::Context<'_>,
-        planned: Planned<Answer>,
-    ) -> Result<Planned<Answer>, Error> {
+        token_context: token::Context<'_>,
+        planned: Planned<CallResponse>,
+    ) -> Result<Planned<CallResponse>, Error> {
         let Some(wrapping) = self.wrapping(call, context) else {
             return Ok(planned);
         };
@@ -160,17 +173,17 @@ impl Pipeline {
         // can fail, so responses that cannot be requested again, such as key shares and root
         // tokens, cannot be wrapped.
         if self.has_effect(call, context) {
-            return match self.state.node.is_active() && call.ration().is_none() {
+            return match self.state.node.is_active() && call.share_charge().is_none() {
                 true => Ok(planned),
-                false => Err(not_wrapped()),
+                false => Err(wrapping_unsupported()),
             };
         }
-        let wrapped = wrapping.wrap(judged_by, planned.answer)?;
+        let wrapped = wrapping.wrap(token_context, planned.response)?;
         let mut txn = planned.txn;
         txn.append(wrapped.txn);
         Ok(Planned {
             txn,
-            answer: wrapped.answer,
+            response: wrapped.response,
         })
     }
 
@@ -179,58 +192,58 @@ impl Pipeline {
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        answer: Answer,
-    ) -> Result<Answer, Error> {
+        response: CallResponse,
+    ) -> Result<CallResponse, Error> {
         let Some(wrapping) = self.wrapping(call, context) else {
-            return Ok(answer);
+            return Ok(response);
         };
-        let answer = answer.into_bytes();
-        let Some(rendered) = wrapping.render(answer.clone())? else {
-            return Ok(Answer::encoded(answer));
+        let response = response.into_bytes();
+        let Some(rendered) = wrapping.render(response.clone())? else {
+            return Ok(CallResponse::encoded(response));
         };
-        let (bounds, mut wrapped) = (self.state.ttl.load(), None);
+        let (ttl, mut wrapped) = (self.state.ttl.load(), None);
         let committed = self.state.commit(context.deadline, |pinned, view, keys| {
-            let judged_by = pinned.context(view, keys, &bounds, &(), None);
-            let mut planned = wrapping.behind_token(judged_by, &rendered)?;
-            quota::settle(view, &mut planned.txn, &mut SystemRandom)?;
-            wrapped = Some(planned.answer);
+            let token_context = pinned.context(view, keys, &ttl, &(), None);
+            let mut planned = wrapping.create_wrapping_token(token_context, &rendered)?;
+            quota::apply_tally(view, &mut planned.txn, &mut SystemRandom)?;
+            wrapped = Some(planned.response);
             Ok(Some(planned.txn))
         });
         // The effect has already happened.
         committed.await.map_err(|error| Error {
             applied: Applied::Maybe,
-            ..error.behind_a_commit()
+            ..error.after_commit()
         })?;
         wrapped.ok_or_else(|| Error::internal("the wrapped response was lost"))
     }
 }
 
 /// Converts a new wrapping token to the `WrapInfo` that the caller receives.
-pub fn wrap_info(made: Wrapped) -> v1::WrapInfo {
+pub fn wrap_info(created: WrappingToken) -> v1::WrapInfo {
     v1::WrapInfo {
-        token: made.token.expose().to_owned(),
-        accessor: made
+        token: created.token.expose().to_owned(),
+        accessor: created
             .accessor
             .as_ref()
             .map_or("", Accessor::as_str)
             .to_owned(),
-        ttl: Some(duration(made.info.ttl)),
-        creation_time: Some(timestamp(made.info.creation_time)),
-        creation_path: made.info.creation_path,
+        ttl: Some(duration(created.info.ttl)),
+        creation_time: Some(timestamp(created.info.creation_time)),
+        creation_path: created.info.creation_path,
         wrapped_accessor: String::new(),
         warnings: Vec::new(),
     }
 }
 
 /// Returns the error for a call whose response cannot be wrapped.
-pub fn not_wrapped() -> Error {
+pub fn wrapping_unsupported() -> Error {
     let message = "the response to this request cannot be wrapped";
     Error::new(Code::Unimplemented, "NOT_OFFERED", message)
 }
 
 /// Encodes a response as older clients read it from `cubbyhole/response`: a JSON string in the
 /// `response` field.
-fn in_cubbyhole(json: &[u8]) -> Result<Secret<Vec<u8>>, Error> {
+fn to_cubbyhole(json: &[u8]) -> Result<Secret<Vec<u8>>, Error> {
     let text = std::str::from_utf8(json).ok();
     let text = text.and_then(|text| serde_json::to_string(text).ok());
     let text = Zeroizing::new(
@@ -245,21 +258,21 @@ fn in_cubbyhole(json: &[u8]) -> Result<Secret<Vec<u8>>, Error> {
 ///
 /// # Errors
 /// The stored value is malformed.
-pub fn out_of_cubbyhole(kept: &Secret<Vec<u8>>) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let text = kept.expose().strip_prefix(br#"{"response":"#);
+pub fn from_cubbyhole(stored: &Secret<Vec<u8>>) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let text = stored.expose().strip_prefix(br#"{"response":"#);
     let text = text.and_then(|text| text.strip_suffix(b"}"));
     let text = text.and_then(|text| serde_json::from_slice::<String>(text).ok());
     let text = text.ok_or_else(|| Error::internal("failed to decode the wrapped response"))?;
     Ok(Zeroizing::new(text.into_bytes()))
 }
 
-impl Answer {
+impl CallResponse {
     /// Rebuilds a forwarded or saved response from its body, or from its encoded `WrapInfo` if that
     /// is not empty.
     ///
     /// # Errors
     /// The `WrapInfo` cannot be decoded.
-    pub fn of(body: Bytes, wrap_info: Bytes) -> Result<Self, Error> {
+    pub fn from_parts(body: Bytes, wrap_info: Bytes) -> Result<Self, Error> {
         if wrap_info.is_empty() {
             return Ok(Self::encoded(body));
         }
@@ -274,30 +287,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_cubbyhole_keeps_is_the_answer() {
+    fn cubbyhole_form_round_trips() {
         let json = "{\"data\":{\"a\":\"\\\"ü\\n\",\"n\":1.50}}";
-        let kept = in_cubbyhole(json.as_bytes()).ok().unwrap();
-        let shown: serde_json::Value = serde_json::from_slice(kept.expose()).unwrap();
-        assert_eq!(shown["response"], json);
-        let back = out_of_cubbyhole(&kept).ok().unwrap();
-        assert_eq!(*back, json.as_bytes());
+        let stored = to_cubbyhole(json.as_bytes()).ok().unwrap();
+        let parsed: serde_json::Value = serde_json::from_slice(stored.expose()).unwrap();
+        assert_eq!(parsed["response"], json);
+        let decoded = from_cubbyhole(&stored).ok().unwrap();
+        assert_eq!(*decoded, json.as_bytes());
     }
 
     #[test]
-    fn a_time_to_live_is_read_as_other_durations_are() {
-        let of = |text: &'static str| {
+    fn wrap_ttl_is_parsed_like_other_durations() {
+        let parse_ttl = |text: &'static str| {
             let mut metadata = MetadataMap::new();
             metadata.insert(WRAP_TTL, text.parse().unwrap());
-            let wrap = Wrap::of(&metadata, &Extensions::new()).map_err(|error| error.reason);
+            let wrap = WrapSettings::from_request(&metadata, &Extensions::new())
+                .map_err(|error| error.reason);
             wrap.map(|wrap| wrap.map(|wrap| wrap.ttl.as_seconds()))
         };
         assert_eq!(
-            [of("60"), of("5m"), of(" 60s ")],
+            [parse_ttl("60"), parse_ttl("5m"), parse_ttl(" 60s ")],
             [Ok(Some(60)), Ok(Some(300)), Ok(Some(60))]
         );
-        assert_eq!([of(""), of("0"), of("0s")], [Ok(None), Ok(None), Ok(None)]);
-        for wrong in ["soon", "-5s", "-1", "1.5h"] {
-            assert_eq!(of(wrong), Err("INVALID_ARGUMENT"), "{wrong}");
+        assert_eq!(
+            [parse_ttl(""), parse_ttl("0"), parse_ttl("0s")],
+            [Ok(None), Ok(None), Ok(None)]
+        );
+        for invalid in ["soon", "-5s", "-1", "1.5h"] {
+            assert_eq!(parse_ttl(invalid), Err("INVALID_ARGUMENT"), "{invalid}");
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::api::ApiRouter;
 
 /// One configured client listener.
-pub(super) struct ServedListener {
+pub(super) struct RunningListener {
     /// The address as configured, so port 0 stays 0.
     pub address: ListenAddress,
     listener: ClientListener,
@@ -23,7 +23,7 @@ pub(super) struct ServedListener {
     tasks: TaskTracker,
 }
 
-impl ServedListener {
+impl RunningListener {
     /// Serves clients until `stop` is cancelled.
     pub fn start(
         address: ListenAddress,
@@ -41,7 +41,7 @@ impl ServedListener {
             edge,
             tasks: TaskTracker::new(),
         };
-        served.serve_by(served.listener.limits().clone())?;
+        served.serve_with(served.listener.limits().clone())?;
         Ok(served)
     }
 
@@ -51,16 +51,16 @@ impl ServedListener {
     }
 
     /// Applies new limits, if they differ from the current ones.
-    pub fn limit(&mut self, limits: &EdgeLimits) -> std::io::Result<()> {
+    pub fn set_limits(&mut self, limits: &EdgeLimits) -> std::io::Result<()> {
         if self.listener.limits() == limits {
             return Ok(());
         }
-        self.listener = self.listener.again(limits.clone())?;
-        self.serve_by(limits.clone())
+        self.listener = self.listener.try_clone_with_limits(limits.clone())?;
+        self.serve_with(limits.clone())
     }
 
-    fn serve_by(&mut self, limits: EdgeLimits) -> std::io::Result<()> {
-        let listener = self.listener.again(limits)?;
+    fn serve_with(&mut self, limits: EdgeLimits) -> std::io::Result<()> {
+        let listener = self.listener.try_clone_with_limits(limits)?;
         let serving = self.stop.child_token();
         let serve = serve_clients(
             listener,
@@ -70,7 +70,7 @@ impl ServedListener {
         );
         self.tasks.spawn(async move {
             let drained = serve.await;
-            tracing::info!(cut = drained.cut, "client listener stopped");
+            tracing::info!(cut = drained.force_closed, "client listener stopped");
         });
         // Stop the old accept loop only now, so that connections are always accepted.
         std::mem::replace(&mut self.serving, serving).cancel();
@@ -79,7 +79,7 @@ impl ServedListener {
 
     /// Releases the socket, so that new connections are refused once serving stops. Returns a
     /// tracker that completes when the last connection closes.
-    pub fn let_go(self) -> TaskTracker {
+    pub fn close(self) -> TaskTracker {
         self.tasks.close();
         self.tasks
     }

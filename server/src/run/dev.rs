@@ -13,13 +13,13 @@ use super::RunError;
 use crate::{
     config::{Config, DevOptions},
     error::Error,
-    ha::LOOK_EVERY,
+    ha::MONITOR_INTERVAL,
     pipeline::{AnyCall, CallOptions, Pipeline},
     seal::{InitPlan, Sealer},
 };
 
 /// The timeout for mounting `secret/`.
-const DEV_MOUNT_WAIT: Duration = Duration::from_secs(10);
+const DEV_MOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for a development server, which listens on loopback without TLS and deletes its data on
 /// exit.
@@ -51,7 +51,7 @@ pub(super) async fn set_up(
     config: &Config,
     dev: Dev,
 ) -> Result<(), RunError> {
-    let failed = |error: Error| RunError::Dev(error.message);
+    let to_run_error = |error: Error| RunError::Dev(error.message);
     let root = dev
         .root_token
         .as_deref()
@@ -63,24 +63,27 @@ pub(super) async fn set_up(
         threshold: 1,
         ..InitPlan::default()
     };
-    let made = sealer.init_with(plan, root).await.map_err(failed)?;
-    for share in &made.shares {
-        sealer.unseal(share.clone(), None).await.map_err(failed)?;
+    let initialized = sealer.init_with(plan, root).await.map_err(to_run_error)?;
+    for share in &initialized.shares {
+        sealer
+            .unseal(share.clone(), None)
+            .await
+            .map_err(to_run_error)?;
     }
     while !pipeline.state.node.is_active() {
-        sleep(LOOK_EVERY).await;
+        sleep(MONITOR_INTERVAL).await;
     }
-    let mount = mount_secret(&made.root_token)?;
+    let mount = mount_secret(&initialized.root_token)?;
     let mounted = pipeline.call(mount, CallOptions::default()).await;
     mounted.map_err(|status| RunError::Dev(status.message().to_owned()))?;
-    let share = made
+    let share = initialized
         .shares
         .first()
         .map_or_else(String::new, |share| hex::encode(share.expose()));
     let address = config.api_addr.to_string();
     (dev.on_ready)(DevReady {
         address: &address,
-        root_token: made.root_token.expose(),
+        root_token: initialized.root_token.expose(),
         share: &share,
     });
     Ok(())
@@ -99,7 +102,7 @@ fn mount_secret(root: &Secret<String>) -> Result<Request<Box<dyn AnyCall>>, RunE
     let token = token
         .map_err(|_| RunError::Dev("the root token is not a valid header value".to_owned()))?;
     request.metadata_mut().insert("x-vault-token", token);
-    let deadline = Instant::now() + DEV_MOUNT_WAIT;
+    let deadline = Instant::now() + DEV_MOUNT_TIMEOUT;
     request.extensions_mut().insert(Deadline(deadline));
     Ok(request)
 }

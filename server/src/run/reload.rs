@@ -4,7 +4,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use super::{RunError, bound_connections, client_listener::ServedListener, ttl_config};
+use super::{RunError, cap_connections, client_listener::RunningListener, ttl_config};
 use tenure_core::token::TtlConfig;
 use tenure_edge::{
     config::{Environment, ListenerTls},
@@ -13,23 +13,23 @@ use tenure_edge::{
 
 use crate::{
     audit::Audit,
-    config::{Config, needs_restart, pairs},
+    config::{Config, matching_listeners, needs_restart},
     state::State,
 };
 
 /// The parts of a running server that a reload updates.
-pub(super) struct Reload {
+pub(super) struct Reloader {
     /// The configuration paths. Empty in dev mode.
     pub paths: Vec<PathBuf>,
     /// The configuration currently in effect.
     pub config: Config,
     pub logs: Arc<LogHandle>,
     pub state: State,
-    pub listeners: Vec<ServedListener>,
+    pub listeners: Vec<RunningListener>,
     pub audit: Arc<Audit>,
 }
 
-impl Reload {
+impl Reloader {
     /// Reloads everything and logs the result.
     pub async fn run(&mut self) {
         let read = match self.paths.is_empty() {
@@ -37,7 +37,7 @@ impl Reload {
             false => self.read().await.map(Some),
         };
         match read {
-            Ok(Some((config, ttl))) => self.take(config, ttl).await,
+            Ok(Some((config, ttl))) => self.apply(config, ttl).await,
             // Reopen the audit files in any case, because they may have been rotated.
             Ok(None) => self.audit.reopen().await,
             Err(error) => {
@@ -49,8 +49,8 @@ impl Reload {
             let Some(tls) = listener.tls() else { continue };
             let configured = self.config.listeners.iter();
             let files = configured
-                .filter(|known| known.edge.address == listener.address)
-                .find_map(|known| match &known.edge.tls {
+                .filter(|configured_listener| configured_listener.edge.address == listener.address)
+                .find_map(|configured_listener| match &configured_listener.edge.tls {
                     ListenerTls::Files(files) => Some(files.clone()),
                     ListenerTls::Disabled => None,
                 });
@@ -67,16 +67,17 @@ impl Reload {
     async fn read(&self) -> Result<(Config, TtlConfig), RunError> {
         let paths = self.paths.clone();
         let loaded =
-            tokio::task::spawn_blocking(move || Config::load(&paths, &Environment::of_process()));
-        let broken = |_| RunError::Build("the task that reads the configuration failed".to_owned());
-        let config = loaded.await.map_err(broken)?;
+            tokio::task::spawn_blocking(move || Config::load(&paths, &Environment::from_process()));
+        let task_failed =
+            |_| RunError::Build("the task that reads the configuration failed".to_owned());
+        let config = loaded.await.map_err(task_failed)?;
         let mut config = config?;
-        bound_connections(&mut config);
+        cap_connections(&mut config);
         let ttl = ttl_config(&config)?;
         Ok((config, ttl))
     }
 
-    async fn take(&mut self, new: Config, ttl: TtlConfig) {
+    async fn apply(&mut self, new: Config, ttl: TtlConfig) {
         for warning in &new.warnings {
             tracing::warn!("{warning}");
         }
@@ -91,13 +92,14 @@ impl Reload {
         self.audit.configure(new.audit.clone()).await;
         // Keep the old values of settings that need a restart, so that the next reload compares
         // against what is in effect.
-        let (old, mut now) = (&self.config, self.config.clone());
-        now.log.level = new.log.level;
-        now.audit = new.audit.clone();
-        (now.default_lease_ttl, now.max_lease_ttl) = (new.default_lease_ttl, new.max_lease_ttl);
-        for (kept, new) in pairs(&old.listeners, &new.listeners) {
-            for listener in &mut now.listeners {
-                if listener.edge.address != kept.edge.address {
+        let (old, mut effective) = (&self.config, self.config.clone());
+        effective.log.level = new.log.level;
+        effective.audit = new.audit.clone();
+        (effective.default_lease_ttl, effective.max_lease_ttl) =
+            (new.default_lease_ttl, new.max_lease_ttl);
+        for (old_listener, new) in matching_listeners(&old.listeners, &new.listeners) {
+            for listener in &mut effective.listeners {
+                if listener.edge.address != old_listener.edge.address {
                     continue;
                 }
                 listener.edge.limits = new.edge.limits.clone();
@@ -109,17 +111,18 @@ impl Reload {
             }
         }
         for served in &mut self.listeners {
-            let configured = now.listeners.iter();
-            let mut configured = configured.filter(|known| known.edge.address == served.address);
+            let configured = effective.listeners.iter();
+            let mut configured = configured
+                .filter(|configured_listener| configured_listener.edge.address == served.address);
             let Some(listener) = configured.next() else {
                 continue;
             };
-            if let Err(error) = served.limit(&listener.edge.limits) {
+            if let Err(error) = served.set_limits(&listener.edge.limits) {
                 let address = &served.address;
                 tracing::error!(%address, %error, "failed to apply the new listener limits; keeping the previous ones");
             }
         }
-        self.config = now;
+        self.config = effective;
         tracing::info!("reloaded the configuration");
     }
 }

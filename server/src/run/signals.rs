@@ -6,14 +6,14 @@ use tenure_edge::{
 };
 use tenure_raft::node::Node;
 
-use super::{RunError, reload::Reload};
+use super::{RunError, reload::Reloader};
 
 /// Waits for a stop signal or for the store to stop. SIGHUP reloads the configuration and
 /// certificates.
 pub(super) async fn until_stopped(
     mut signals: Signals,
     node: &Node,
-    reload: &mut Reload,
+    reload: &mut Reloader,
 ) -> Result<(), RunError> {
     // A sealed node is ready in this sense: it must be running before it can be unsealed.
     systemd::notify_ready();

@@ -8,60 +8,65 @@ use tenure_core::barrier::shamir::Share;
 
 /// Whether a share is known to belong to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum ShareValidity {
     /// Its digest matches one of the cluster's.
-    Right,
+    Verified,
     /// It cannot be verified: there are no digests, or they may predate a rekey.
-    Unjudged,
+    Unverified,
 }
 
 /// The shares submitted so far.
 #[derive(Default)]
-pub(super) struct Attempt {
-    right: Vec<Given>,
-    unjudged: Vec<Given>,
+pub(super) struct UnsealAttempt {
+    verified: Vec<SubmittedShare>,
+    unverified: Vec<SubmittedShare>,
 }
 
-struct Given {
+struct SubmittedShare {
     share: Share,
-    by: Option<IpAddr>,
+    source: Option<IpAddr>,
 }
 
-impl Attempt {
+impl UnsealAttempt {
     /// Adds a share. Once its group reaches the threshold, returns that group's shares. Verified
     /// shares stay until they have been tried. Unverified ones are removed, so that later
     /// submissions do not mix with them.
     pub(super) fn add(
         &mut self,
         share: Share,
-        standing: Standing,
-        by: Option<IpAddr>,
+        validity: ShareValidity,
+        source: Option<IpAddr>,
         threshold: u8,
     ) -> Option<Vec<Share>> {
-        let given = self.of(standing);
+        let submitted = self.group_mut(validity);
         // A duplicate share does not count.
-        if !given.iter().any(|known| known.share == share) {
-            given.push(Given { share, by });
+        if !submitted.iter().any(|known| known.share == share) {
+            submitted.push(SubmittedShare { share, source });
         }
-        if given.len() < usize::from(threshold) {
+        if submitted.len() < usize::from(threshold) {
             return None;
         }
-        let complete = given.iter().map(|given| given.share.clone()).collect();
-        if standing == Standing::Unjudged {
-            given.clear();
+        let complete = submitted
+            .iter()
+            .map(|submitted| submitted.share.clone())
+            .collect();
+        if validity == ShareValidity::Unverified {
+            submitted.clear();
         }
         Some(complete)
     }
 
     /// Drops verified shares that a rekey has made invalid.
-    pub(super) fn judge_again(&mut self, is_right: impl Fn(&Share) -> bool) {
-        self.right.retain(|given| is_right(&given.share));
+    pub(super) fn retain_valid(&mut self, is_valid: impl Fn(&Share) -> bool) {
+        self.verified.retain(|submitted| is_valid(&submitted.share));
     }
 
     /// Drops shares that have been tried.
-    pub(super) fn judged(&mut self, shares: &[Share]) {
-        self.right.retain(|given| !shares.contains(&given.share));
-        self.unjudged.retain(|given| !shares.contains(&given.share));
+    pub(super) fn discard(&mut self, shares: &[Share]) {
+        self.verified
+            .retain(|submitted| !shares.contains(&submitted.share));
+        self.unverified
+            .retain(|submitted| !shares.contains(&submitted.share));
     }
 
     /// Drops all shares.
@@ -71,21 +76,22 @@ impl Attempt {
 
     /// Drops the shares that were submitted from this address. A client cannot reset other clients'
     /// shares.
-    pub(super) fn take_back(&mut self, by: Option<IpAddr>) {
-        self.right.retain(|given| given.by != by);
-        self.unjudged.retain(|given| given.by != by);
+    pub(super) fn reset_from(&mut self, source: Option<IpAddr>) {
+        self.verified.retain(|submitted| submitted.source != source);
+        self.unverified
+            .retain(|submitted| submitted.source != source);
     }
 
     /// Returns the number of distinct shares in the larger group.
     pub(super) fn progress(&self) -> u8 {
-        let counted = self.right.len().max(self.unjudged.len());
+        let counted = self.verified.len().max(self.unverified.len());
         u8::try_from(counted).unwrap_or(u8::MAX)
     }
 
-    fn of(&mut self, standing: Standing) -> &mut Vec<Given> {
-        match standing {
-            Standing::Right => &mut self.right,
-            Standing::Unjudged => &mut self.unjudged,
+    fn group_mut(&mut self, validity: ShareValidity) -> &mut Vec<SubmittedShare> {
+        match validity {
+            ShareValidity::Verified => &mut self.verified,
+            ShareValidity::Unverified => &mut self.unverified,
         }
     }
 }
@@ -96,51 +102,52 @@ mod tests {
 
     use super::*;
 
-    fn share(of: u8) -> Share {
-        Secret::new(vec![of; 33])
+    fn share(byte: u8) -> Share {
+        Secret::new(vec![byte; 33])
     }
 
-    fn at(host: u8) -> Option<IpAddr> {
+    fn address(host: u8) -> Option<IpAddr> {
         Some([10, 0, 0, host].into())
     }
 
     #[test]
-    fn right_shares_are_kept_apart() {
-        let mut attempt = Attempt::default();
-        let mut give = |of: u8, standing| attempt.add(share(of), standing, at(of), 3);
-        assert!(give(1, Standing::Right).is_none());
-        assert!(give(9, Standing::Unjudged).is_none());
-        assert!(give(2, Standing::Right).is_none());
+    fn verified_shares_are_kept_apart() {
+        let mut attempt = UnsealAttempt::default();
+        let mut submit = |byte: u8, validity| attempt.add(share(byte), validity, address(byte), 3);
+        assert!(submit(1, ShareValidity::Verified).is_none());
+        assert!(submit(9, ShareValidity::Unverified).is_none());
+        assert!(submit(2, ShareValidity::Verified).is_none());
         assert!(
-            give(2, Standing::Right).is_none(),
+            submit(2, ShareValidity::Verified).is_none(),
             "a duplicate must not count"
         );
-        let complete = give(3, Standing::Right).unwrap();
+        let complete = submit(3, ShareValidity::Verified).unwrap();
         assert!(complete == [share(1), share(2), share(3)]);
-        attempt.judge_again(|given| *given != share(2));
+        attempt.retain_valid(|submitted| *submitted != share(2));
         assert_eq!(attempt.progress(), 2);
-        attempt.judged(&[share(1), share(3)]);
+        attempt.discard(&[share(1), share(3)]);
         assert_eq!(attempt.progress(), 1);
     }
 
     #[test]
-    fn what_nobody_can_judge_is_tried_alone() {
-        let mut attempt = Attempt::default();
-        let mut give = |of: u8| attempt.add(share(of), Standing::Unjudged, at(of), 2);
-        assert!(give(1).is_none());
-        assert!(give(2).unwrap() == [share(1), share(2)]);
-        assert!(give(3).is_none(), "a new set must start");
-        assert!(give(4).unwrap() == [share(3), share(4)]);
+    fn unverified_shares_are_tried_in_separate_sets() {
+        let mut attempt = UnsealAttempt::default();
+        let mut submit =
+            |byte: u8| attempt.add(share(byte), ShareValidity::Unverified, address(byte), 2);
+        assert!(submit(1).is_none());
+        assert!(submit(2).unwrap() == [share(1), share(2)]);
+        assert!(submit(3).is_none(), "a new set must start");
+        assert!(submit(4).unwrap() == [share(3), share(4)]);
     }
 
     #[test]
-    fn nobody_takes_back_what_others_gave() {
-        let mut attempt = Attempt::default();
-        attempt.add(share(1), Standing::Right, at(1), 3);
-        attempt.add(share(2), Standing::Right, at(2), 3);
-        attempt.take_back(at(9));
+    fn reset_drops_only_the_callers_shares() {
+        let mut attempt = UnsealAttempt::default();
+        attempt.add(share(1), ShareValidity::Verified, address(1), 3);
+        attempt.add(share(2), ShareValidity::Verified, address(2), 3);
+        attempt.reset_from(address(9));
         assert_eq!(attempt.progress(), 2);
-        attempt.take_back(at(1));
+        attempt.reset_from(address(1));
         assert_eq!(attempt.progress(), 1);
     }
 }

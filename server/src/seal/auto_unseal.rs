@@ -14,11 +14,11 @@ use tonic::Code;
 
 use super::{
     CATCH_UP_WAIT, Sealer,
-    provider::{Provider, ProviderError},
+    provider::{ProviderError, SealProvider},
 };
 use crate::{
     error::Error,
-    limits::{SEAL_REOPEN_AFTER_MS, SEAL_RETRY_MS_MAX, SEAL_RETRY_MS_MIN},
+    limits::{AUTO_UNSEAL_AFTER_SEAL_MS, SEAL_RETRY_MS_MAX, SEAL_RETRY_MS_MIN},
     problems::Problems,
     random::SystemRandom,
     state::StateView,
@@ -27,7 +27,7 @@ use crate::{
 /// Interval at which the node's seal and leadership state is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which an uninitialized node checks whether it has joined a cluster.
-const JOINED_EVERY: Duration = Duration::from_millis(50);
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Converts a provider error into an API error.
 pub fn provider_failed(error: ProviderError) -> Error {
@@ -38,14 +38,14 @@ pub fn provider_failed(error: ProviderError) -> Error {
 ///
 /// # Errors
 /// The key was encrypted by another type of provider, or decryption fails.
-pub async fn open_stored(
-    provider: &dyn Provider,
+pub async fn decrypt_stored_key(
+    provider: &dyn SealProvider,
     stored: &StoredRootKey,
 ) -> Result<RootKey, Error> {
     if stored.provider == provider.kind() {
-        return provider.open(stored).await.map_err(provider_failed);
+        return provider.decrypt_key(stored).await.map_err(provider_failed);
     }
-    let message = other_provider(&stored.provider, provider.kind());
+    let message = provider_mismatch(&stored.provider, provider.kind());
     Err(Error::new(Code::FailedPrecondition, "OTHER_SEAL", message))
 }
 
@@ -54,18 +54,21 @@ pub async fn open_stored(
 ///
 /// # Errors
 /// The provider fails, or decrypts to a different key.
-pub async fn seal_checked(provider: &dyn Provider, root: &RootKey) -> Result<StoredRootKey, Error> {
-    let stored = provider.seal(root).await.map_err(provider_failed)?;
-    let opened = open_stored(provider, &stored).await?;
-    if opened == *root {
+pub async fn encrypt_and_verify(
+    provider: &dyn SealProvider,
+    root: &RootKey,
+) -> Result<StoredRootKey, Error> {
+    let stored = provider.encrypt_key(root).await.map_err(provider_failed)?;
+    let decrypted = decrypt_stored_key(provider, &stored).await?;
+    if decrypted == *root {
         return Ok(stored);
     }
     let message = "the seal provider decrypted the root key to a different key than it encrypted";
     Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message))
 }
 
-fn other_provider(of_cluster: &str, of_node: &str) -> String {
-    format!("the cluster uses seal {of_cluster:?}, but the configuration has seal {of_node:?}")
+fn provider_mismatch(cluster_seal: &str, node_seal: &str) -> String {
+    format!("the cluster uses seal {cluster_seal:?}, but the configuration has seal {node_seal:?}")
 }
 
 /// Exponential backoff with jitter, so that nodes that start together do not retry together.
@@ -81,9 +84,9 @@ impl Backoff {
     pub(super) fn next(&mut self) -> Duration {
         let ms = self.0;
         self.0 = (ms * 2).min(SEAL_RETRY_MS_MAX);
-        let spread = u64::from(u16::from_be_bytes(random::array(&mut SystemRandom)));
+        let jitter = u64::from(u16::from_be_bytes(random::array(&mut SystemRandom)));
         // Between half of the nominal delay and all of it.
-        Duration::from_millis(ms / 2 + ms / 2 * spread / u64::from(u16::MAX))
+        Duration::from_millis(ms / 2 + ms / 2 * jitter / u64::from(u16::MAX))
     }
 }
 
@@ -96,11 +99,11 @@ impl Sealer {
         if !self.node.is_initialized() {
             return Ok(());
         }
-        let stored = self.stored().map_err(|error| error.message)?;
+        let stored = self.stored_root_key().map_err(|error| error.message)?;
         let config = self.config().map_err(|error| error.message)?;
         match (stored, &self.provider) {
             (Some(stored), Some(provider)) if stored.provider != provider.kind() => {
-                Err(other_provider(&stored.provider, provider.kind()))
+                Err(provider_mismatch(&stored.provider, provider.kind()))
             }
             (Some(stored), None) => Err(format!(
                 "the cluster uses seal {:?}, but the configuration has no seal stanza",
@@ -114,7 +117,7 @@ impl Sealer {
         }
     }
 
-    fn stored(&self) -> Result<Option<StoredRootKey>, Error> {
+    fn stored_root_key(&self) -> Result<Option<StoredRootKey>, Error> {
         let state = StateView(self.node.view()?);
         Ok(read_plain::<StoredRootKeys>(&state, &())?)
     }
@@ -132,7 +135,7 @@ impl Sealer {
         );
     }
 
-    async fn unseal_when_sealed(&self, provider: &dyn Provider) {
+    async fn unseal_when_sealed(&self, provider: &dyn SealProvider) {
         let mut backoff = Backoff::default();
         let mut was_unsealed = false;
         loop {
@@ -144,11 +147,11 @@ impl Sealer {
             }
             if std::mem::take(&mut was_unsealed) {
                 tracing::info!("this node was sealed; auto-unseal will unseal it again shortly");
-                sleep(Duration::from_millis(SEAL_REOPEN_AFTER_MS)).await;
+                sleep(Duration::from_millis(AUTO_UNSEAL_AFTER_SEAL_MS)).await;
             }
-            match self.open_by(provider).await {
+            match self.unseal_with_provider(provider).await {
                 Ok(true) => {}
-                Ok(false) => sleep(JOINED_EVERY).await,
+                Ok(false) => sleep(JOIN_POLL_INTERVAL).await,
                 Err(error) => {
                     tracing::warn!(reason = error.reason, "{}", error.message);
                     sleep(backoff.next()).await;
@@ -158,15 +161,15 @@ impl Sealer {
     }
 
     /// Unseals the node. Returns `false` if it does not belong to a cluster yet.
-    async fn open_by(&self, provider: &dyn Provider) -> Result<bool, Error> {
+    async fn unseal_with_provider(&self, provider: &dyn SealProvider) -> Result<bool, Error> {
         // Do not run during init, which briefly marks the store as unsealed.
-        let _one_at_a_time = self.attempt.lock().await;
+        let _guard = self.attempt.lock().await;
         if !self.node.is_initialized() {
             return Ok(false);
         }
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let _ = self.node.read(Consistency::Quorum, deadline).await;
-        let Some(stored) = self.stored()? else {
+        let Some(stored) = self.stored_root_key()? else {
             // Either the key has not been replicated yet, or the cluster has no provider.
             return match self.config()? {
                 None => Ok(false),
@@ -177,17 +180,17 @@ impl Sealer {
                 )),
             };
         };
-        let root = open_stored(provider, &stored).await?;
-        self.open_with(&root).await?;
+        let root = decrypt_stored_key(provider, &stored).await?;
+        self.unseal_with_root_key(&root).await?;
         Ok(true)
     }
 }
 
 /// Renews the provider's credentials, also while the node is sealed: it needs them to unseal.
-async fn renew_credentials(provider: &dyn Provider) {
+async fn renew_credentials(provider: &dyn SealProvider) {
     let mut backoff = Backoff::default();
     loop {
-        let delay = match provider.keep().await {
+        let delay = match provider.renew().await {
             Ok(delay) => {
                 backoff = Backoff::default();
                 delay
@@ -212,16 +215,16 @@ mod tests {
     struct Unreachable(AtomicUsize);
 
     #[tonic::async_trait]
-    impl Provider for Unreachable {
+    impl SealProvider for Unreachable {
         fn kind(&self) -> &'static str {
             "unreachable"
         }
 
-        async fn seal(&self, _: &RootKey) -> Result<StoredRootKey, ProviderError> {
+        async fn encrypt_key(&self, _: &RootKey) -> Result<StoredRootKey, ProviderError> {
             unreachable!()
         }
 
-        async fn open(&self, _: &StoredRootKey) -> Result<RootKey, ProviderError> {
+        async fn decrypt_key(&self, _: &StoredRootKey) -> Result<RootKey, ProviderError> {
             unreachable!()
         }
 
@@ -229,7 +232,7 @@ mod tests {
             unreachable!()
         }
 
-        async fn keep(&self) -> Result<Duration, ProviderError> {
+        async fn renew(&self) -> Result<Duration, ProviderError> {
             self.0.fetch_add(1, Ordering::Relaxed);
             Err(ProviderError {
                 kind: self.kind(),
@@ -246,7 +249,7 @@ mod tests {
             () = renew_credentials(&provider) => {}
             () = async {
                 while provider.0.load(Ordering::Relaxed) < 5 {
-                    sleep(JOINED_EVERY).await;
+                    sleep(JOIN_POLL_INTERVAL).await;
                 }
             } => {}
         }
@@ -256,14 +259,14 @@ mod tests {
     }
 
     #[test]
-    fn waits_double_up_to_a_bound_and_are_spread() {
-        let mut waits = Backoff::default();
+    fn backoff_doubles_up_to_a_limit_with_jitter() {
+        let mut backoff = Backoff::default();
         for round in 0..20 {
-            let whole = (SEAL_RETRY_MS_MIN << round.min(16)).min(SEAL_RETRY_MS_MAX);
-            let wait = waits.next().as_millis() as u64;
+            let nominal = (SEAL_RETRY_MS_MIN << round.min(16)).min(SEAL_RETRY_MS_MAX);
+            let wait = backoff.next().as_millis() as u64;
             assert!(
-                (whole / 2..=whole).contains(&wait),
-                "{round}: {wait} of {whole}"
+                (nominal / 2..=nominal).contains(&wait),
+                "{round}: {wait} of {nominal}"
             );
         }
     }

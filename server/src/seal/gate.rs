@@ -15,7 +15,7 @@ use prost::Message;
 use tenure_core::{
     barrier::{
         RootKey,
-        join::{Answer, JoinKey},
+        join::{ChallengeSecret, JoinKey},
     },
     state::{ShareDigests, StoredRootKey},
     types::{Secret, UnixMillis, limits::CHALLENGE_WINDOW_MS},
@@ -29,7 +29,7 @@ use tenure_raft::{
 use tokio::{sync::watch, time::Instant};
 use tonic::Status;
 
-use super::{Keys, Unsealed, auto_unseal::open_stored, provider::Provider};
+use super::{Keys, Unsealed, auto_unseal::decrypt_stored_key, provider::SealProvider};
 use crate::random::SystemRandom;
 
 /// How long a provider-encrypted random key is reused, so that unauthenticated clients cannot flood
@@ -46,26 +46,26 @@ pub(super) const UNREADABLE_CHALLENGE: &str = "the cluster's join challenge is m
     incompatible release: run the same release on the cluster and on this node";
 
 /// Decodes a challenge. Returns `None` if it is malformed or has another format.
-fn read(challenge: &[u8]) -> Option<JoinChallenge> {
+fn decode_challenge(challenge: &[u8]) -> Option<JoinChallenge> {
     let (format, rest) = challenge.split_first()?;
     (*format == CHALLENGE_FORMAT).then(|| JoinChallenge::decode(rest).ok())?
 }
 
 /// The cluster's side of the join exchange.
-pub struct Gate {
+pub struct SealJoinGate {
     keys: Arc<Keys>,
-    provider: Option<Arc<dyn Provider>>,
+    provider: Option<Arc<dyn SealProvider>>,
     join_token_required: bool,
     /// The most recent request to the provider.
-    asked: Mutex<Option<Question>>,
+    last_request: Mutex<Option<ProviderRequest>>,
 }
 
 /// A request to the provider, which all callers share. Its value is `None` while it is in progress.
-type Question = watch::Receiver<Option<Answered>>;
+type ProviderRequest = watch::Receiver<Option<ProviderResult>>;
 
 /// The result of a provider request, and when it completed.
 #[derive(Clone)]
-struct Answered {
+struct ProviderResult {
     at: Instant,
     key: Result<ProviderKey, Status>,
 }
@@ -79,11 +79,11 @@ struct ProviderKey {
 
 /// Encrypts a new random key with the provider. This runs in its own task, so that it completes
 /// even if the caller disconnects.
-fn ask(provider: Arc<dyn Provider>) -> Question {
-    let (answer, question) = watch::channel(None);
+fn request_provider_key(provider: Arc<dyn SealProvider>) -> ProviderRequest {
+    let (sender, request) = watch::channel(None);
     tokio::spawn(async move {
         let key = RootKey::generate(&mut SystemRandom);
-        let key = match provider.seal(&key).await {
+        let key = match provider.encrypt_key(&key).await {
             Ok(stored) => Ok(ProviderKey {
                 key,
                 sealed: stored.to_bytes().into(),
@@ -91,18 +91,18 @@ fn ask(provider: Arc<dyn Provider>) -> Question {
             Err(error) => Err(Status::unavailable(error.to_string())),
         };
         let at = Instant::now();
-        answer.send_replace(Some(Answered { at, key }));
+        sender.send_replace(Some(ProviderResult { at, key }));
     });
-    question
+    request
 }
 
 /// Returns whether a provider request is still in progress, or recent enough to reuse.
-fn is_in_force(question: &Question) -> bool {
-    match &*question.borrow() {
-        Some(Answered { at, key: Ok(_) }) => at.elapsed() < PROVIDER_KEY_AGE_MAX,
-        Some(Answered { at, key: Err(_) }) => at.elapsed() < PROVIDER_FAILURE_AGE_MAX,
+fn is_reusable(request: &ProviderRequest) -> bool {
+    match &*request.borrow() {
+        Some(ProviderResult { at, key: Ok(_) }) => at.elapsed() < PROVIDER_KEY_AGE_MAX,
+        Some(ProviderResult { at, key: Err(_) }) => at.elapsed() < PROVIDER_FAILURE_AGE_MAX,
         // In progress, unless its task has died.
-        None => question.has_changed().is_ok(),
+        None => request.has_changed().is_ok(),
     }
 }
 
@@ -117,19 +117,19 @@ fn sealed() -> Status {
     Status::unavailable("this node is sealed")
 }
 
-impl Gate {
+impl SealJoinGate {
     /// Creates a gate that uses these keys. If `join_token_required` is set, it rejects every
     /// challenge.
     pub fn new(
         keys: Arc<Keys>,
-        provider: Option<Arc<dyn Provider>>,
+        provider: Option<Arc<dyn SealProvider>>,
         join_token_required: bool,
     ) -> Self {
         Self {
             keys,
             provider,
             join_token_required,
-            asked: Mutex::default(),
+            last_request: Mutex::default(),
         }
     }
 
@@ -137,28 +137,35 @@ impl Gate {
         let provider = self.provider.as_ref();
         let provider =
             provider.ok_or_else(|| Status::internal("this node has no seal provider"))?;
-        let mut question = {
-            let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-            let known = asked.as_ref().filter(|question| is_in_force(question));
-            let known = known.cloned();
-            known.unwrap_or_else(|| asked.insert(ask(Arc::clone(provider))).clone())
+        let mut request = {
+            let mut last_request = self
+                .last_request
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            let cached = last_request.as_ref().filter(|request| is_reusable(request));
+            let cached = cached.cloned();
+            cached.unwrap_or_else(|| {
+                last_request
+                    .insert(request_provider_key(Arc::clone(provider)))
+                    .clone()
+            })
         };
-        let answered = question.wait_for(Option::is_some).await;
-        let answered = answered.ok().and_then(|answered| answered.clone());
-        answered.map_or_else(
+        let result = request.wait_for(Option::is_some).await;
+        let result = result.ok().and_then(|result| result.clone());
+        result.map_or_else(
             || {
                 Err(Status::unavailable(
                     "the request to the seal provider failed unexpectedly",
                 ))
             },
-            |answered| answered.key,
+            |result| result.key,
         )
     }
 }
 
 /// Returns the join key for an exchange, derived either from the root key or from the random key
 /// that the challenge carries.
-fn key_of_exchange(
+fn exchange_key(
     keys: &Unsealed,
     challenge: &JoinChallenge,
     now: UnixMillis,
@@ -166,12 +173,12 @@ fn key_of_exchange(
     if challenge.kept_key.is_empty() {
         return Some(Arc::clone(&keys.join));
     }
-    let kept = keys.join.kept(&challenge.kept_key, now).ok()?;
-    JoinKey::derive(&kept).ok().map(Arc::new)
+    let random_key = keys.join.unwrap_key(&challenge.kept_key, now).ok()?;
+    JoinKey::derive(&random_key).ok().map(Arc::new)
 }
 
 #[async_trait]
-impl JoinGate for Gate {
+impl JoinGate for SealJoinGate {
     async fn challenge(&self, public_key: &[u8], now_ms: u64) -> Result<Bytes, Status> {
         if self.join_token_required {
             return Err(token_required());
@@ -179,19 +186,19 @@ impl JoinGate for Gate {
         let failed = |_| Status::internal("failed to create the join challenge");
         let keys = self.keys.get().ok_or_else(sealed)?;
         let expires = UnixMillis::new(now_ms.saturating_add(CHALLENGE_WINDOW_MS));
-        let challenge = if keys.guard.has_provider {
+        let challenge = if keys.seal_info.has_provider {
             let random = self.provider_key().await?;
             let join = JoinKey::derive(&random.key).map_err(failed)?;
-            let kept = keys.join.keep(&random.key, expires, &mut SystemRandom);
+            let random_key = keys.join.wrap_key(&random.key, expires, &mut SystemRandom);
             let sealed = join.challenge(public_key, expires, &mut SystemRandom);
             JoinChallenge {
                 provider_key: random.sealed,
-                kept_key: kept.map_err(failed)?.into(),
+                kept_key: random_key.map_err(failed)?.into(),
                 sealed: sealed.map_err(failed)?.into(),
                 ..JoinChallenge::default()
             }
         } else {
-            let (config, digests) = (&keys.guard.config, &keys.guard.digests);
+            let (config, digests) = (&keys.seal_info.config, &keys.seal_info.digests);
             let sealed = keys.join.challenge(public_key, expires, &mut SystemRandom);
             JoinChallenge {
                 shares: config.shares.into(),
@@ -214,11 +221,11 @@ impl JoinGate for Gate {
         }
         let keys = self.keys.get().ok_or_else(sealed)?;
         let now = UnixMillis::new(now_ms);
-        let challenge = read(&proof.challenge);
+        let challenge = decode_challenge(&proof.challenge);
         let verified = challenge.and_then(|challenge| {
-            let join = key_of_exchange(&keys, &challenge, now)?;
-            let answered = join.verify(public_key, &challenge.sealed, &proof.answer, now);
-            answered.ok()
+            let join = exchange_key(&keys, &challenge, now)?;
+            let result = join.verify(public_key, &challenge.sealed, &proof.answer, now);
+            result.ok()
         });
         verified
             .map(drop)
@@ -233,15 +240,15 @@ impl JoinGate for Gate {
         now_ms: u64,
     ) -> Option<Bytes> {
         let keys = self.keys.get()?;
-        let challenge = read(&proof.challenge)?;
-        let join = key_of_exchange(&keys, &challenge, UnixMillis::new(now_ms))?;
-        let answer = answer_of(&proof.answer)?;
-        let proof = join.prove(&answer, cluster_id, membership);
+        let challenge = decode_challenge(&proof.challenge)?;
+        let join = exchange_key(&keys, &challenge, UnixMillis::new(now_ms))?;
+        let response = parse_response(&proof.answer)?;
+        let proof = join.prove(&response, cluster_id, membership);
         Some(Bytes::copy_from_slice(&proof))
     }
 
     fn admitted(&self, member: &Member, proof: &ChallengeProof) {
-        let challenge = read(&proof.challenge);
+        let challenge = decode_challenge(&proof.challenge);
         let (name, address) = (&member.name, &member.peer_address);
         if challenge.is_some_and(|challenge| !challenge.provider_key.is_empty()) {
             tracing::warn!(
@@ -260,22 +267,22 @@ impl JoinGate for Gate {
     }
 }
 
-fn answer_of(bytes: &[u8]) -> Option<Answer> {
+fn parse_response(bytes: &[u8]) -> Option<ChallengeSecret> {
     bytes.try_into().ok().map(Secret::new)
 }
 
 /// What a cluster requires from a joining node.
-pub(super) enum Wanted {
+pub(super) enum JoinRequirement {
     /// Key shares: their count, the threshold and their digests.
     Shares(u8, u8, Option<ShareDigests>),
     /// Decrypting this key with the node's provider.
     Provider(StoredRootKey),
 }
 
-impl Wanted {
+impl JoinRequirement {
     /// Returns what a challenge requires, or `None` if it is malformed.
-    pub(super) fn by(challenge: &Bytes) -> Option<Self> {
-        let challenge = read(challenge)?;
+    pub(super) fn from_challenge(challenge: &Bytes) -> Option<Self> {
+        let challenge = decode_challenge(challenge)?;
         if !challenge.provider_key.is_empty() {
             return StoredRootKey::from_bytes(&challenge.provider_key).map(Self::Provider);
         }
@@ -293,28 +300,28 @@ impl Wanted {
 }
 
 fn solve(join: &JoinKey, public_key: &[u8], challenge: &JoinChallenge) -> Result<Bytes, JoinError> {
-    let answer = join.answer(public_key, &challenge.sealed);
-    let answer = answer.map_err(|_| JoinError::WrongQuorum)?;
-    Ok(Bytes::copy_from_slice(answer.expose()))
+    let response = join.respond(public_key, &challenge.sealed);
+    let response = response.map_err(|_| JoinError::WrongQuorum)?;
+    Ok(Bytes::copy_from_slice(response.expose()))
 }
 
 fn check(
     join: &JoinKey,
-    answer: &[u8],
+    response: &[u8],
     cluster_id: &[u8],
     membership: &[u8],
     proof: &[u8],
 ) -> bool {
-    let answer = answer_of(answer);
-    answer.is_some_and(|answer| {
-        join.verify_proof(&answer, cluster_id, membership, proof)
+    let response = parse_response(response);
+    response.is_some_and(|response| {
+        join.verify_proof(&response, cluster_id, membership, proof)
             .is_ok()
     })
 }
 
-fn understood(challenge: &[u8]) -> Result<JoinChallenge, JoinError> {
+fn parse_challenge(challenge: &[u8]) -> Result<JoinChallenge, JoinError> {
     let unknown = || JoinError::Refused(UNREADABLE_CHALLENGE.to_owned());
-    read(challenge).ok_or_else(unknown)
+    decode_challenge(challenge).ok_or_else(unknown)
 }
 
 /// The joining side, using the root key reconstructed from key shares.
@@ -333,23 +340,29 @@ impl SharesSolver {
 #[async_trait]
 impl ChallengeSolver for SharesSolver {
     async fn solve(&self, public_key: &[u8], challenge: &[u8]) -> Result<Bytes, JoinError> {
-        solve(&self.0, public_key, &understood(challenge)?)
+        solve(&self.0, public_key, &parse_challenge(challenge)?)
     }
 
-    fn check(&self, answer: &[u8], cluster_id: &[u8; 16], membership: &[u8], proof: &[u8]) -> bool {
-        check(&self.0, answer, cluster_id, membership, proof)
+    fn check(
+        &self,
+        response: &[u8],
+        cluster_id: &[u8; 16],
+        membership: &[u8],
+        proof: &[u8],
+    ) -> bool {
+        check(&self.0, response, cluster_id, membership, proof)
     }
 }
 
 /// The joining side, using the seal provider.
 pub(super) struct ProviderSolver {
-    provider: Arc<dyn Provider>,
+    provider: Arc<dyn SealProvider>,
     /// The join key of the current exchange.
     join: Mutex<Option<JoinKey>>,
 }
 
 impl ProviderSolver {
-    pub(super) fn new(provider: Arc<dyn Provider>) -> Self {
+    pub(super) fn new(provider: Arc<dyn SealProvider>) -> Self {
         Self {
             provider,
             join: Mutex::default(),
@@ -360,21 +373,27 @@ impl ProviderSolver {
 #[async_trait]
 impl ChallengeSolver for ProviderSolver {
     async fn solve(&self, public_key: &[u8], challenge: &[u8]) -> Result<Bytes, JoinError> {
-        let challenge = understood(challenge)?;
+        let challenge = parse_challenge(challenge)?;
         let stored = StoredRootKey::from_bytes(&challenge.provider_key);
         let stored = stored.ok_or(JoinError::WrongQuorum)?;
-        let opened = open_stored(self.provider.as_ref(), &stored).await;
-        let opened = opened.map_err(|error| JoinError::Provider(error.message))?;
-        let join = JoinKey::derive(&opened).map_err(|_| JoinError::WrongQuorum)?;
-        let answer = solve(&join, public_key, &challenge)?;
+        let decrypted = decrypt_stored_key(self.provider.as_ref(), &stored).await;
+        let decrypted = decrypted.map_err(|error| JoinError::Provider(error.message))?;
+        let join = JoinKey::derive(&decrypted).map_err(|_| JoinError::WrongQuorum)?;
+        let response = solve(&join, public_key, &challenge)?;
         *self.join.lock().unwrap_or_else(PoisonError::into_inner) = Some(join);
-        Ok(answer)
+        Ok(response)
     }
 
-    fn check(&self, answer: &[u8], cluster_id: &[u8; 16], membership: &[u8], proof: &[u8]) -> bool {
+    fn check(
+        &self,
+        response: &[u8],
+        cluster_id: &[u8; 16],
+        membership: &[u8],
+        proof: &[u8],
+    ) -> bool {
         let join = self.join.lock().unwrap_or_else(PoisonError::into_inner);
         join.as_ref()
-            .is_some_and(|join| check(join, answer, cluster_id, membership, proof))
+            .is_some_and(|join| check(join, response, cluster_id, membership, proof))
     }
 }
 
@@ -387,21 +406,21 @@ mod tests {
 
     /// A provider that takes a second to respond and counts its calls.
     #[derive(Default)]
-    struct Slow {
-        asked: AtomicUsize,
-        is_away: AtomicBool,
+    struct SlowProvider {
+        calls: AtomicUsize,
+        is_down: AtomicBool,
     }
 
     #[async_trait]
-    impl Provider for Slow {
+    impl SealProvider for SlowProvider {
         fn kind(&self) -> &'static str {
             "slow"
         }
 
-        async fn seal(&self, _root: &RootKey) -> Result<StoredRootKey, ProviderError> {
-            self.asked.fetch_add(1, Ordering::SeqCst);
+        async fn encrypt_key(&self, _root: &RootKey) -> Result<StoredRootKey, ProviderError> {
+            self.calls.fetch_add(1, Ordering::SeqCst);
             tokio::time::sleep(Duration::from_secs(1)).await;
-            if self.is_away.load(Ordering::SeqCst) {
+            if self.is_down.load(Ordering::SeqCst) {
                 return Err(ProviderError {
                     kind: "slow",
                     problem: "away".to_owned(),
@@ -414,7 +433,7 @@ mod tests {
             })
         }
 
-        async fn open(&self, _stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
+        async fn decrypt_key(&self, _stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
             unreachable!("the gate never decrypts")
         }
 
@@ -422,7 +441,7 @@ mod tests {
             unreachable!("the gate never rewraps")
         }
 
-        async fn keep(&self) -> Result<Duration, ProviderError> {
+        async fn renew(&self) -> Result<Duration, ProviderError> {
             unreachable!("the gate never renews credentials")
         }
     }
@@ -430,28 +449,28 @@ mod tests {
     /// However many clients request a challenge, and however soon they disconnect, there is at most
     /// one provider request at a time, and its result is cached even if it fails.
     #[tokio::test(start_paused = true)]
-    async fn strangers_can_not_keep_a_provider_busy() {
-        let provider = Arc::new(Slow::default());
-        let gate = Gate::new(Arc::default(), Some(provider.clone()), false);
-        let asked = || provider.asked.load(Ordering::SeqCst);
-        let crowd = async || {
-            let gone = tokio::time::timeout(Duration::from_millis(1), gate.provider_key());
-            assert!(gone.await.is_err());
+    async fn unauthenticated_clients_cannot_flood_the_provider() {
+        let provider = Arc::new(SlowProvider::default());
+        let gate = SealJoinGate::new(Arc::default(), Some(provider.clone()), false);
+        let calls = || provider.calls.load(Ordering::SeqCst);
+        let flood = async || {
+            let abandoned = tokio::time::timeout(Duration::from_millis(1), gate.provider_key());
+            assert!(abandoned.await.is_err());
             let all = (0..100).map(|_| gate.provider_key());
             futures_util::future::join_all(all).await
         };
 
-        provider.is_away.store(true, Ordering::SeqCst);
-        assert!(crowd().await.iter().all(Result::is_err));
+        provider.is_down.store(true, Ordering::SeqCst);
+        assert!(flood().await.iter().all(Result::is_err));
         assert!(gate.provider_key().await.is_err());
-        assert_eq!(asked(), 1);
+        assert_eq!(calls(), 1);
 
-        provider.is_away.store(false, Ordering::SeqCst);
+        provider.is_down.store(false, Ordering::SeqCst);
         tokio::time::advance(PROVIDER_FAILURE_AGE_MAX).await;
-        assert!(crowd().await.iter().all(Result::is_ok));
-        assert_eq!(asked(), 2);
+        assert!(flood().await.iter().all(Result::is_ok));
+        assert_eq!(calls(), 2);
         tokio::time::advance(PROVIDER_KEY_AGE_MAX).await;
-        assert!(crowd().await.iter().all(Result::is_ok));
-        assert_eq!(asked(), 3);
+        assert!(flood().await.iter().all(Result::is_ok));
+        assert_eq!(calls(), 3);
     }
 }

@@ -25,7 +25,7 @@ use tonic::Code;
 
 use super::{
     Sealer,
-    auto_unseal::seal_checked,
+    auto_unseal::encrypt_and_verify,
     pgp::{self, PgpKey},
 };
 use crate::{
@@ -69,16 +69,16 @@ pub struct InitPlan {
 }
 
 /// A validated [`InitPlan`], with its PGP keys parsed.
-struct Split {
+struct ValidatedInitPlan {
     shares: u8,
     threshold: u8,
     pgp: Arc<[PgpKey]>,
-    of_token: Option<PgpKey>,
+    root_token_key: Option<PgpKey>,
 }
 
 impl InitPlan {
     /// Validates the plan, and returns the share count and threshold that apply.
-    fn checked(&self, has_provider: bool) -> Result<(u8, u8), Error> {
+    fn validate(&self, has_provider: bool) -> Result<(u8, u8), Error> {
         let (shares, threshold, prefix) = if has_provider {
             if (self.shares, self.threshold) != (0, 0) || !self.pgp_keys.is_empty() {
                 return Err(Error::invalid_argument(
@@ -112,7 +112,12 @@ impl InitPlan {
     }
 
     /// Parses the plan's PGP keys.
-    async fn ready(self, shares: u8, threshold: u8, has_provider: bool) -> Result<Split, Error> {
+    async fn parse_pgp_keys(
+        self,
+        shares: u8,
+        threshold: u8,
+        has_provider: bool,
+    ) -> Result<ValidatedInitPlan, Error> {
         // There is no cluster time yet, so use the wall clock.
         let now = UnixMillis::new(SystemClock.wall_ms());
         let (field, keys) = if has_provider {
@@ -120,20 +125,21 @@ impl InitPlan {
         } else {
             ("pgp_keys", self.pgp_keys)
         };
-        Ok(Split {
+        Ok(ValidatedInitPlan {
             shares,
             threshold,
-            pgp: pgp::keys_of(field, keys, shares, now).await?,
-            of_token: pgp::key_of("root_token_pgp_key", self.root_token_pgp_key, now).await?,
+            pgp: pgp::parse_keys(field, keys, shares, now).await?,
+            root_token_key: pgp::parse_key("root_token_pgp_key", self.root_token_pgp_key, now)
+                .await?,
         })
     }
 }
 
-impl Split {
+impl ValidatedInitPlan {
     /// Returns the root token, encrypted if a PGP key was given.
-    fn shown(&self, token: &TokenId) -> Result<Secret<String>, Error> {
+    fn encode_root_token(&self, token: &TokenId) -> Result<Secret<String>, Error> {
         let text = token.expose();
-        let Some(key) = &self.of_token else {
+        let Some(key) = &self.root_token_key else {
             return Ok(Secret::new(text.to_owned()));
         };
         let message = key.encrypt(text.as_bytes());
@@ -161,21 +167,21 @@ impl Sealer {
         plan: InitPlan,
         root_token: Option<TokenId>,
     ) -> Result<InitKeys, Error> {
-        let (shares, threshold) = plan.checked(self.provider.is_some())?;
-        let _one_at_a_time = self.attempt.lock().await;
-        if self.split()?.is_some() {
+        let (shares, threshold) = plan.validate(self.provider.is_some())?;
+        let _guard = self.attempt.lock().await;
+        if self.share_config()?.is_some() {
             return Err(already_initialized());
         }
         let has_provider = self.provider.is_some();
-        let split = plan.ready(shares, threshold, has_provider).await?;
+        let split = plan.parse_pgp_keys(shares, threshold, has_provider).await?;
         // The provider is called first: a node that has bootstrapped can never join another cluster.
         let root = RootKey::generate(&mut SystemRandom);
         let stored = match &self.provider {
-            Some(provider) => Some(seal_checked(provider.as_ref(), &root).await?),
+            Some(provider) => Some(encrypt_and_verify(provider.as_ref(), &root).await?),
             None => None,
         };
         // The node may have found a cluster to join while it waited.
-        if self.split()?.is_some() {
+        if self.share_config()?.is_some() {
             return Err(already_initialized());
         }
         match self.node.bootstrap().await {
@@ -188,17 +194,19 @@ impl Sealer {
         }
         // Let Raft lead and commit briefly. The server itself stays sealed throughout.
         self.node.set_unsealed(true).await;
-        let made = self.found(&split, root, stored, root_token).await;
+        let created = self
+            .commit_initial_state(&split, root, stored, root_token)
+            .await;
         self.node.set_unsealed(false).await;
-        if made.is_ok() {
+        if created.is_ok() {
             tracing::info!(shares, threshold, "the cluster is initialized");
         }
-        made
+        created
     }
 
-    async fn found(
+    async fn commit_initial_state(
         &self,
-        plan: &Split,
+        plan: &ValidatedInitPlan,
         root: RootKey,
         stored: Option<StoredRootKey>,
         root_token: Option<TokenId>,
@@ -213,12 +221,12 @@ impl Sealer {
         }
         let now = UnixMillis::new(self.node.cluster_time_ms());
         let keyring = Keyring::generate(now, &mut SystemRandom);
-        let kept = stored.map(|stored| (stored, RootKey::generate(&mut SystemRandom)));
-        let guarding = kept.as_ref().map_or(&root, |(_, recovery)| recovery);
-        let split = shamir::split(guarding.expose(), shares, threshold, &mut SystemRandom)
+        let auto_unseal = stored.map(|stored| (stored, RootKey::generate(&mut SystemRandom)));
+        let key_to_split = auto_unseal.as_ref().map_or(&root, |(_, recovery)| recovery);
+        let split = shamir::split(key_to_split.expose(), shares, threshold, &mut SystemRandom)
             .map_err(|error| Error::internal(error.to_string()))?;
-        let digests = ShareDigests::of(&split, &mut SystemRandom);
-        let split = pgp::shown(&plan.pgp, split)?;
+        let digests = ShareDigests::from_shares(&split, &mut SystemRandom);
+        let split = pgp::encrypt_shares(&plan.pgp, split)?;
         let sealed = keyring
             .seal(&root, &mut SystemRandom)
             .map_err(|error| Error::internal(error.to_string()))?;
@@ -233,7 +241,7 @@ impl Sealer {
         txn.insert_plain::<ShareDigestSets>(&(), &digests)?;
         txn.insert_plain::<Keyrings>(&(), &sealed.into())?;
         txn.insert::<RootKeys>(&barrier, &(), &root, &mut SystemRandom)?;
-        if let Some((stored, recovery)) = &kept {
+        if let Some((stored, recovery)) = &auto_unseal {
             txn.insert_plain::<StoredRootKeys>(&(), stored)?;
             txn.insert::<RecoveryKeys>(&barrier, &(), recovery, &mut SystemRandom)?;
         }
@@ -244,27 +252,30 @@ impl Sealer {
             if read_plain::<SealConfigs>(&state, &())?.is_some() {
                 return Err(already_initialized());
             }
-            view.note::<SealConfigs>(&());
+            view.depend_on::<SealConfigs>(&());
             let context = token::Context {
                 view: &view,
                 revocations: &Revocations::default(),
                 cache: &Cache::default(),
                 ttl: &TtlConfig::default(),
                 now,
-                sent: &(),
+                parameters: &(),
                 remote: None,
                 wrap_ttl: None,
             };
-            let made = token::create_root(context, root_token, &mut SystemRandom)?;
-            txn.append(made.txn);
-            (view.into_reads(), plan.shown(&made.response.id)?)
+            let created = token::create_root(context, root_token, &mut SystemRandom)?;
+            txn.append(created.txn);
+            (
+                view.into_reads(),
+                plan.encode_root_token(&created.response.id)?,
+            )
         };
         let mut txn = transaction(reads, txn, &barrier)?;
         txn.raise_cluster_version = Some(CLUSTER_VERSION);
         self.node.submit(txn, deadline).await?;
         Ok(InitKeys {
             shares: split,
-            recovery: kept.is_some(),
+            recovery: auto_unseal.is_some(),
             root_token,
         })
     }

@@ -14,8 +14,8 @@ use tonic::{Code, transport::Endpoint};
 use zeroize::Zeroizing;
 
 use super::{
-    Candidate, Sealer,
-    gate::{ProviderSolver, UNREADABLE_CHALLENGE, Wanted},
+    JoinTarget, Sealer,
+    gate::{JoinRequirement, ProviderSolver, UNREADABLE_CHALLENGE},
 };
 use crate::{
     config::{RetryJoin, defaults::CLUSTER_PORT},
@@ -25,11 +25,11 @@ use crate::{
 /// The delay between join attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The delay after the cluster has rejected a join.
-const REFUSED_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const RETRY_AFTER_REJECTION: Duration = Duration::from_secs(5);
 /// The interval at which the same rejection is logged again.
-const TELL_AGAIN_AFTER: Duration = Duration::from_secs(60);
+const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for requesting the leader's peer address from a member.
-const ASK_WAIT: Duration = Duration::from_secs(10);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a join token file, in bytes.
 const JOIN_TOKEN_BYTES_MAX: u64 = 64 << 10;
 
@@ -39,24 +39,24 @@ impl Sealer {
         if self.retry_join.is_empty() {
             return;
         }
-        let mut told: Option<(String, Instant)> = None;
+        let mut last_logged: Option<(String, Instant)> = None;
         while !self.node.is_initialized() {
             let Err(error) = self.try_to_join().await else {
                 // The node has joined, or is now waiting for key shares.
                 sleep(RETRY_AFTER).await;
                 continue;
             };
-            let is_refused = error.code != Code::Unavailable;
-            if is_refused {
-                self.show_join_error(&error.message);
+            let is_rejected = error.code != Code::Unavailable;
+            if is_rejected {
+                self.set_join_error(&error.message);
             }
-            let is_news = told.as_ref().is_none_or(|(message, at)| {
-                *message != error.message || at.elapsed() >= TELL_AGAIN_AFTER
+            let should_log = last_logged.as_ref().is_none_or(|(message, at)| {
+                *message != error.message || at.elapsed() >= LOG_REPEAT_INTERVAL
             });
-            match is_refused {
-                true if is_news => {
+            match is_rejected {
+                true if should_log => {
                     tracing::warn!("failed to join the cluster: {}", error.message);
-                    told = Some((error.message, Instant::now()));
+                    last_logged = Some((error.message, Instant::now()));
                 }
                 true => {}
                 false => {
@@ -64,20 +64,20 @@ impl Sealer {
                 }
             }
             // A rejection is unlikely to be resolved quickly.
-            sleep(if is_refused {
-                REFUSED_AGAIN_AFTER
+            sleep(if is_rejected {
+                RETRY_AFTER_REJECTION
             } else {
                 RETRY_AFTER
             })
             .await;
         }
-        self.show_join_error("");
+        self.set_join_error("");
         tracing::info!("this node belongs to a cluster");
     }
 
     /// Tries each target once.
     async fn try_to_join(&self) -> Result<(), Error> {
-        let mut refused = Ok(());
+        let mut result = Ok(());
         for target in &self.retry_join {
             let Some(file) = &target.join_token_file else {
                 continue;
@@ -93,16 +93,16 @@ impl Sealer {
             let credential = JoinCredential::Token(token.into());
             match self.node.join(&to, &credential).await {
                 Ok(()) | Err(JoinError::Initialized) => return Ok(()),
-                Err(error) => refused = Err(Error::from(&error)),
+                Err(error) => result = Err(Error::from(&error)),
             }
         }
-        let has_others = |target: &RetryJoin| target.join_token_file.is_none();
-        if !self.retry_join.iter().any(has_others) {
-            return refused;
+        let has_no_token = |target: &RetryJoin| target.join_token_file.is_none();
+        if !self.retry_join.iter().any(has_no_token) {
+            return result;
         }
         let targets = self.retry_join.iter();
         let addresses = targets.map(|target| target.peer_addr.to_string());
-        self.join_by_quorum(addresses.collect()).await
+        self.join_by_challenge(addresses.collect()).await
     }
 
     /// Fetches a cluster's join challenge. With key shares, it stores the threshold, and the node
@@ -110,47 +110,50 @@ impl Sealer {
     ///
     /// # Errors
     /// The node already belongs to a cluster, no address responds, or the cluster rejects the join.
-    pub async fn join_by_quorum(&self, addresses: Vec<String>) -> Result<(), Error> {
+    pub async fn join_by_challenge(&self, addresses: Vec<String>) -> Result<(), Error> {
         if self.node.is_initialized() {
             return Err(Error::from(&JoinError::Initialized));
         }
         let challenge = self.node.fetch_challenge(&addresses).await;
         let challenge = challenge.map_err(|error| Error::from(&error))?;
-        let wanted = Wanted::by(&challenge).ok_or_else(|| Error::internal(UNREADABLE_CHALLENGE))?;
-        let (shares, threshold, digests) = match (wanted, &self.provider) {
-            (Wanted::Shares(shares, threshold, digests), None) => (shares, threshold, digests),
-            (Wanted::Provider(_), Some(provider)) => {
+        let requirement = JoinRequirement::from_challenge(&challenge)
+            .ok_or_else(|| Error::internal(UNREADABLE_CHALLENGE))?;
+        let (shares, threshold, digests) = match (requirement, &self.provider) {
+            (JoinRequirement::Shares(shares, threshold, digests), None) => {
+                (shares, threshold, digests)
+            }
+            (JoinRequirement::Provider(_), Some(provider)) => {
                 let solver = ProviderSolver::new(Arc::clone(provider));
                 return self.join_with(&addresses, Arc::new(solver)).await;
             }
-            (Wanted::Shares(..), Some(_)) => {
-                return Err(other_seal(
+            (JoinRequirement::Shares(..), Some(_)) => {
+                return Err(seal_mismatch(
                     "the cluster is unsealed with key shares; remove this node's seal stanza",
                 ));
             }
-            (Wanted::Provider(stored), None) => {
+            (JoinRequirement::Provider(stored), None) => {
                 let message = format!(
                     "the cluster uses seal {:?}; this node needs the same seal stanza",
                     stored.provider
                 );
-                return Err(other_seal(message));
+                return Err(seal_mismatch(message));
             }
         };
-        let candidate = Candidate {
+        let join_target = JoinTarget {
             addresses,
             shares,
             threshold,
             digests,
         };
         *self
-            .candidate
+            .join_target
             .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(candidate);
+            .unwrap_or_else(PoisonError::into_inner) = Some(join_target);
         Ok(())
     }
 }
 
-fn other_seal(message: impl Into<String>) -> Error {
+fn seal_mismatch(message: impl Into<String>) -> Error {
     Error::new(Code::FailedPrecondition, "OTHER_SEAL", message)
 }
 
@@ -160,25 +163,27 @@ fn other_seal(message: impl Into<String>) -> Error {
 ///
 /// # Errors
 /// The URL is invalid, or no member responds there.
-pub async fn peer_address_of(api_address: &str) -> Result<String, Error> {
-    let wrong = |problem: &dyn std::fmt::Display| {
+pub async fn resolve_peer_address(api_address: &str) -> Result<String, Error> {
+    let invalid = |problem: &dyn std::fmt::Display| {
         Error::invalid_argument(format!("invalid leader_api_address: {problem}"))
     };
-    let api = ApiUrl::parse(api_address).map_err(|error| wrong(&error))?;
+    let api = ApiUrl::parse(api_address).map_err(|error| invalid(&error))?;
     let at = api.host_port();
     if api.is_tls() {
         let port = at.port().checked_add(1).unwrap_or(CLUSTER_PORT);
-        let peer = HostPort::new(at.host(), port).map_err(|error| wrong(&error))?;
+        let peer = HostPort::new(at.host(), port).map_err(|error| invalid(&error))?;
         return Ok(peer.to_string());
     }
-    let unreachable = |why: String| Error::from(&JoinError::Unreachable(why));
+    let unreachable = |reason: String| Error::from(&JoinError::Unreachable(reason));
     let endpoint = Endpoint::from_shared(format!("http://{at}"));
-    let endpoint = endpoint.map_err(|error| wrong(&error))?.timeout(ASK_WAIT);
-    let channel = endpoint.connect_timeout(ASK_WAIT).connect().await;
+    let endpoint = endpoint
+        .map_err(|error| invalid(&error))?
+        .timeout(STATUS_TIMEOUT);
+    let channel = endpoint.connect_timeout(STATUS_TIMEOUT).connect().await;
     let channel = channel.map_err(|_| unreachable(format!("{at}: failed to connect")))?;
     let mut client = SealServiceClient::new(channel);
-    let asked = client.get_seal_status(v1::GetSealStatusRequest {});
-    let status = asked
+    let response = client.get_seal_status(v1::GetSealStatusRequest {});
+    let status = response
         .await
         .map_err(|_| unreachable(format!("{at}: failed to get the seal status")))?;
     let ha = status.into_inner().status.and_then(|status| status.ha);

@@ -25,35 +25,35 @@ use std::{
     time::Duration,
 };
 
+use tenure_admission::{ClientNetwork, FairLimiter, SlotLimits};
 use tenure_core::{
     random::{self},
     state::{SealConfig, SealConfigs, ShareDigests, read_plain},
     types::UnixMillis,
 };
-use tenure_places::{Bounds, Network, Places};
 use tenure_raft::node::{Node, Quorum};
 use tokio::{sync::Semaphore, task::AbortHandle};
 use tonic::Code;
 
-use self::{attempt::Attempt, unseal::UNSEAL_CALLS_MAX};
+use self::{attempt::UnsealAttempt, unseal::UNSEAL_CALLS_MAX};
 pub use self::{
     attempts::{
-        Attempts, GenerateRootStatus, Generated, RekeyPlan, RekeyStatus, Rekeyed,
+        Attempts, GenerateRootStatus, GenerateRootUpdate, RekeyPlan, RekeyStatus, RekeyUpdate,
         VerificationStatus,
     },
-    gate::Gate,
+    gate::SealJoinGate,
     init::{InitKeys, InitPlan},
-    join::peer_address_of,
-    provider::{Provider, provider_of},
-    share_rate::{ShareRate, address_of},
+    join::resolve_peer_address,
+    provider::{SealProvider, provider_from_config},
+    share_rate::{ShareRateLimiter, parse_client_ip},
 };
 use crate::{
     config::RetryJoin,
     error::Error,
-    expiration::hold_of,
+    expiration::expiration_hold,
     limits::EARLY_SHARES_MAX,
     random::SystemRandom,
-    state::{Guard, Keys, StateView, Unsealed},
+    state::{Keys, SealInfo, StateView, Unsealed},
 };
 
 /// The size of the root key, in bytes.
@@ -68,25 +68,25 @@ pub struct Sealer {
     cluster_name: String,
     retry_join: Vec<RetryJoin>,
     /// The auto-unseal provider, if one is configured.
-    provider: Option<Arc<dyn Provider>>,
+    provider: Option<Arc<dyn SealProvider>>,
     /// The submitted shares. The lock also serializes init, unseal and reset. It is not held while
     /// unverified shares are tried.
-    attempt: tokio::sync::Mutex<Attempt>,
+    attempt: tokio::sync::Mutex<UnsealAttempt>,
     /// A copy of the unseal progress, so that status requests do not wait for `attempt`.
-    shown: Mutex<Shown>,
+    progress_view: Mutex<UnsealProgress>,
     /// The cluster that this node will join, once it has returned a challenge.
-    candidate: Mutex<Option<Candidate>>,
+    join_target: Mutex<Option<JoinTarget>>,
     /// Slots for shares that are submitted before that cluster is found.
-    early_shares: Places<Network>,
+    early_shares: FairLimiter<ClientNetwork>,
     /// Limits concurrent unseal requests: index 1 for known shares, and index 0 for all others.
-    turns: [Arc<Semaphore>; 2],
+    unseal_permits: [Arc<Semaphore>; 2],
     /// The task that verifies the root key again, if this node was unsealed on a possibly stale
     /// state.
-    judging: Mutex<Option<AbortHandle>>,
+    reverify_task: Mutex<Option<AbortHandle>>,
 }
 
 #[derive(Clone, Default)]
-struct Shown {
+struct UnsealProgress {
     progress: u8,
     nonce: String,
     /// Why the cluster rejected this node's join.
@@ -95,7 +95,7 @@ struct Shown {
 
 /// A cluster that this node can join with a threshold of key shares.
 #[derive(Clone)]
-struct Candidate {
+struct JoinTarget {
     addresses: Vec<String>,
     shares: u8,
     threshold: u8,
@@ -103,7 +103,7 @@ struct Candidate {
 }
 
 /// A node's seal status.
-pub struct Status {
+pub struct SealStatus {
     /// Whether the cluster has been initialized.
     pub initialized: bool,
     /// Whether this node is sealed.
@@ -157,7 +157,7 @@ impl Sealer {
         keys: Arc<Keys>,
         cluster_name: String,
         retry_join: Vec<RetryJoin>,
-        provider: Option<Arc<dyn Provider>>,
+        provider: Option<Arc<dyn SealProvider>>,
     ) -> Self {
         Self {
             node,
@@ -166,11 +166,11 @@ impl Sealer {
             retry_join,
             provider,
             attempt: tokio::sync::Mutex::default(),
-            shown: Mutex::default(),
-            candidate: Mutex::default(),
-            early_shares: Places::new(Bounds::shared(EARLY_SHARES_MAX)),
-            turns: [(); 2].map(|()| Arc::new(Semaphore::new(UNSEAL_CALLS_MAX))),
-            judging: Mutex::default(),
+            progress_view: Mutex::default(),
+            join_target: Mutex::default(),
+            early_shares: FairLimiter::new(SlotLimits::with_total(EARLY_SHARES_MAX)),
+            unseal_permits: [(); 2].map(|()| Arc::new(Semaphore::new(UNSEAL_CALLS_MAX))),
+            reverify_task: Mutex::default(),
         }
     }
 
@@ -183,8 +183,8 @@ impl Sealer {
         Ok(read_plain::<SealConfigs>(&state, &())?)
     }
 
-    fn candidate(&self) -> Option<Candidate> {
-        self.candidate
+    fn join_target(&self) -> Option<JoinTarget> {
+        self.join_target
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
@@ -192,26 +192,26 @@ impl Sealer {
 
     /// Returns the share count and threshold, from this node's state or from the cluster that it
     /// will join.
-    fn split(&self) -> Result<Option<(u8, u8)>, Error> {
+    fn share_config(&self) -> Result<Option<(u8, u8)>, Error> {
         if let Some(config) = self.config()? {
             return Ok(Some((config.shares, config.threshold)));
         }
         Ok(self
-            .candidate()
-            .map(|candidate| (candidate.shares, candidate.threshold)))
+            .join_target()
+            .map(|join_target| (join_target.shares, join_target.threshold)))
     }
 
     /// Returns the seal status, including unseal progress.
     ///
     /// # Errors
     /// The state cannot be read.
-    pub fn status(&self) -> Result<Status, Error> {
-        let split = self.split()?;
+    pub fn status(&self) -> Result<SealStatus, Error> {
+        let split = self.share_config()?;
         let (shares, threshold) = split.unwrap_or_default();
         let sealed = self.keys.is_sealed();
-        let shown = self.shown().clone();
+        let progress_view = self.progress_view().clone();
         let held = match self.node.is_initialized() {
-            true => hold_of(&StateView(self.node.view()?))?.is_some(),
+            true => expiration_hold(&StateView(self.node.view()?))?.is_some(),
             false => false,
         };
         let has_data = self.config()?.is_some();
@@ -232,13 +232,13 @@ impl Sealer {
             }
         });
         let id = self.node.cluster_id().map_or_else(String::new, hex::encode);
-        Ok(Status {
+        Ok(SealStatus {
             initialized: split.is_some(),
             sealed,
             shares,
             threshold,
-            progress: shown.progress,
-            nonce: shown.nonce,
+            progress: progress_view.progress,
+            nonce: progress_view.nonce,
             cluster_name: if sealed {
                 String::new()
             } else {
@@ -246,28 +246,30 @@ impl Sealer {
             },
             cluster_id: if sealed { String::new() } else { id },
             provider: self.provider.as_ref().map(|provider| provider.kind()),
-            join_error: shown.join_error,
+            join_error: progress_view.join_error,
             ha,
         })
     }
 
-    fn shown(&self) -> std::sync::MutexGuard<'_, Shown> {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
+    fn progress_view(&self) -> std::sync::MutexGuard<'_, UnsealProgress> {
+        self.progress_view
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn show_join_error(&self, message: &str) {
-        message.clone_into(&mut self.shown().join_error);
+    fn set_join_error(&self, message: &str) {
+        message.clone_into(&mut self.progress_view().join_error);
     }
 
-    fn show(&self, attempt: &Attempt) {
+    fn publish_progress(&self, attempt: &UnsealAttempt) {
         let progress = attempt.progress();
-        let mut shown = self.shown();
+        let mut progress_view = self.progress_view();
         if progress == 0 {
-            shown.nonce.clear();
-        } else if shown.nonce.is_empty() {
-            shown.nonce = hex::encode(random::array::<16>(&mut SystemRandom));
+            progress_view.nonce.clear();
+        } else if progress_view.nonce.is_empty() {
+            progress_view.nonce = hex::encode(random::array::<16>(&mut SystemRandom));
         }
-        shown.progress = progress;
+        progress_view.progress = progress;
     }
 }
 

@@ -24,22 +24,22 @@ use tokio::{
 use tonic::Code;
 
 use super::{
-    CATCH_UP_WAIT, Guard, Keys, Sealer, Unsealed, gate::SharesSolver, seal, unseal::CLUSTER_WAIT,
-    wrong_shares,
+    CATCH_UP_WAIT, Keys, SealInfo, Sealer, Unsealed, gate::SharesSolver, seal,
+    unseal::CLUSTER_WAIT, wrong_shares,
 };
 use crate::{error::Error, state::StateView};
 
 /// How long an unseal request waits for the key to be verified again, if the node reached no
 /// leader. It cannot wait indefinitely, because a cluster without a leader is unsealed one node at
 /// a time.
-const JUDGE_AGAIN_WAIT: Duration = Duration::from_secs(5);
+const REVERIFY_WAIT: Duration = Duration::from_secs(5);
 /// The interval between attempts to reach a leader.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a new node waits for the keyring to be replicated to it.
 const REPLICATION_WAIT: Duration = Duration::from_secs(30);
 
 /// A root key that decrypts this node's keyring.
-pub(super) struct Found {
+pub(super) struct VerifiedRootKey {
     root: RootKey,
     /// Whether the state that it was verified against was known to be current.
     is_current: bool,
@@ -48,7 +48,7 @@ pub(super) struct Found {
 impl Sealer {
     /// Reconstructs the root key from shares and verifies it. This may wait for a leader, a join
     /// and the keyring. It does not unseal the node, so it can run without blocking other requests.
-    pub(super) async fn try_out(&self, shares: &[Share]) -> Result<Found, Error> {
+    pub(super) async fn verify_shares(&self, shares: &[Share]) -> Result<VerifiedRootKey, Error> {
         let combined = shamir::combine(shares).map_err(|_| wrong_shares())?;
         let root = RootKey::from_slice(combined.expose()).ok_or_else(wrong_shares)?;
         let mut is_current = true;
@@ -59,20 +59,20 @@ impl Sealer {
             // A node that is still catching up may hold the keyring from before a rekey.
             if !is_current
                 && self.node.quorum() == Quorum::Held
-                && self.keys_of_state(&root).is_err()
+                && self.decrypt_keyring(&root).is_err()
             {
                 self.catch_up_after_join().await?;
                 is_current = true;
             }
         } else {
-            let candidate = self.candidate().ok_or_else(Error::not_initialized)?;
+            let join_target = self.join_target().ok_or_else(Error::not_initialized)?;
             let solver = SharesSolver::new(&root).map_err(|_| wrong_shares())?;
-            self.join_with(&candidate.addresses, Arc::new(solver))
+            self.join_with(&join_target.addresses, Arc::new(solver))
                 .await?;
             self.catch_up_after_join().await?;
         }
         self.offer_keys(&root, |_, _| true).await?;
-        Ok(Found { root, is_current })
+        Ok(VerifiedRootKey { root, is_current })
     }
 
     /// Waits until a node that has just joined is up to date. Until then it replays the log, and its
@@ -85,40 +85,42 @@ impl Sealer {
                      again later";
                 return Err(Error::new(Code::Unavailable, "NOT_REPLICATED", message));
             }
-            sleep(LOOK_AGAIN_AFTER).await;
+            sleep(LEADER_POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Unseals this node with a verified root key.
-    pub(super) async fn open(&self, found: Found) -> Result<(), Error> {
+    pub(super) async fn unseal_verified(&self, verified: VerifiedRootKey) -> Result<(), Error> {
         // Cancel the pending verification from an earlier unseal.
-        if let Some(judging) = self.judging().take() {
-            judging.abort();
+        if let Some(task) = self.reverify_task().take() {
+            task.abort();
         }
-        self.open_with(&found.root).await?;
-        if found.is_current {
+        self.unseal_with_root_key(&verified.root).await?;
+        if verified.is_current {
             return Ok(());
         }
-        self.judge_again(found.root).await
+        self.reverify(verified.root).await
     }
 
     /// Verifies the root key again once the state is known to be current, because the unapplied end
     /// of the log may contain a rekey. Waits briefly for the result. If no leader appears in that
     /// time, verification continues in the background.
-    async fn judge_again(&self, root: RootKey) -> Result<(), Error> {
+    async fn reverify(&self, root: RootKey) -> Result<(), Error> {
         let (node, keys) = (self.node.clone(), self.keys.clone());
-        let judged = tokio::spawn(async move { opens_for_good(&node, &keys, &root).await });
-        *self.judging() = Some(judged.abort_handle());
-        match timeout(JUDGE_AGAIN_WAIT, judged).await {
+        let task = tokio::spawn(async move { verify_on_current_state(&node, &keys, &root).await });
+        *self.reverify_task() = Some(task.abort_handle());
+        match timeout(REVERIFY_WAIT, task).await {
             Ok(Ok(false)) => Err(wrong_shares()),
             Ok(Ok(true)) | Err(_) => Ok(()),
             Ok(Err(_)) => Err(Error::internal("failed to verify the key shares")),
         }
     }
 
-    fn judging(&self) -> std::sync::MutexGuard<'_, Option<AbortHandle>> {
-        self.judging.lock().unwrap_or_else(PoisonError::into_inner)
+    fn reverify_task(&self) -> std::sync::MutexGuard<'_, Option<AbortHandle>> {
+        self.reverify_task
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Joins a cluster by solving its challenge. Retries for a while, because a newly unsealed
@@ -134,15 +136,15 @@ impl Sealer {
             match self.node.join(addresses, &credential).await {
                 // The node may have joined with a join token in the meantime.
                 Ok(()) | Err(JoinError::Initialized) => {
-                    self.show_join_error("");
+                    self.set_join_error("");
                     return Ok(());
                 }
                 Err(JoinError::Unreachable(_)) if Instant::now() < deadline => {
-                    sleep(LOOK_AGAIN_AFTER).await;
+                    sleep(LEADER_POLL_INTERVAL).await;
                 }
                 Err(error) => {
                     let error = Error::from(&error);
-                    self.show_join_error(&error.message);
+                    self.set_join_error(&error.message);
                     return Err(error);
                 }
             }
@@ -151,7 +153,7 @@ impl Sealer {
 
     /// Decrypts the keyring in this node's state and installs the keys. A new node first waits for
     /// the keyring to be replicated.
-    pub(super) async fn open_with(&self, root: &RootKey) -> Result<(), Error> {
+    pub(super) async fn unseal_with_root_key(&self, root: &RootKey) -> Result<(), Error> {
         let open = |keys, revision| self.keys.open(keys, revision);
         self.offer_keys(root, open).await?;
         self.node.set_unsealed(true).await;
@@ -164,12 +166,12 @@ impl Sealer {
     async fn offer_keys(
         &self,
         root: &RootKey,
-        take: impl Fn(Unsealed, u64) -> bool,
+        accept: impl Fn(Unsealed, u64) -> bool,
     ) -> Result<(), Error> {
         let deadline = Instant::now() + REPLICATION_WAIT;
         loop {
-            if let Some((keys, revision)) = self.keys_of_state(root)?
-                && take(keys, revision)
+            if let Some((keys, revision)) = self.decrypt_keyring(root)?
+                && accept(keys, revision)
             {
                 return Ok(());
             }
@@ -183,10 +185,10 @@ impl Sealer {
 
     /// Returns the keys that the root key decrypts in this node's state, and the state's revision.
     /// Returns `None` if the keyring has not been replicated yet.
-    fn keys_of_state(&self, root: &RootKey) -> Result<Option<(Unsealed, u64)>, Error> {
+    fn decrypt_keyring(&self, root: &RootKey) -> Result<Option<(Unsealed, u64)>, Error> {
         let state = StateView(self.node.view()?);
         let sealed = read_plain::<Keyrings>(&state, &())?;
-        let (Some(sealed), Some(guard)) = (sealed, Guard::of(&state)?) else {
+        let (Some(sealed), Some(guard)) = (sealed, SealInfo::from_state(&state)?) else {
             return Ok(None);
         };
         let keyring = Keyring::open(root, &sealed).map_err(|error| match error {
@@ -201,12 +203,12 @@ impl Sealer {
 
 /// Waits for a state that is known to be current. If the root key does not decrypt its keyring,
 /// seals the node and returns `false`. Stops waiting if the node is sealed.
-async fn opens_for_good(node: &Node, keys: &Keys, root: &RootKey) -> bool {
+async fn verify_on_current_state(node: &Node, keys: &Keys, root: &RootKey) -> bool {
     while !keys.is_sealed() {
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let read = node.read(Consistency::Quorum, deadline).await;
         let Ok((view, _)) = read else {
-            sleep(LOOK_AGAIN_AFTER).await;
+            sleep(LEADER_POLL_INTERVAL).await;
             continue;
         };
         match read_plain::<Keyrings>(&StateView(view), &()) {
@@ -219,7 +221,7 @@ async fn opens_for_good(node: &Node, keys: &Keys, root: &RootKey) -> bool {
                 return false;
             }
             // The keyring is not readable yet.
-            Ok(None) | Err(_) => sleep(LOOK_AGAIN_AFTER).await,
+            Ok(None) | Err(_) => sleep(LEADER_POLL_INTERVAL).await,
         }
     }
     true

@@ -21,8 +21,8 @@ static CHECKS: Semaphore = Semaphore::const_new(PGP_CHECKS_MAX);
 ///
 /// # Errors
 /// The number of keys is wrong.
-pub fn check_count(field: &str, given: &[Vec<u8>], shares: u8) -> Result<(), Error> {
-    if given.is_empty() || given.len() == usize::from(shares) {
+pub fn check_count(field: &str, encoded: &[Vec<u8>], shares: u8) -> Result<(), Error> {
+    if encoded.is_empty() || encoded.len() == usize::from(shares) {
         return Ok(());
     }
     let message = format!("{field} must contain one key for each share");
@@ -33,20 +33,20 @@ pub fn check_count(field: &str, given: &[Vec<u8>], shares: u8) -> Result<(), Err
 ///
 /// # Errors
 /// The number of keys is wrong, or a key is unusable. The message identifies the key.
-pub async fn keys_of(
+pub async fn parse_keys(
     field: &'static str,
-    given: Vec<Vec<u8>>,
+    encoded: Vec<Vec<u8>>,
     shares: u8,
     now: UnixMillis,
 ) -> Result<Arc<[PgpKey]>, Error> {
-    check_count(field, &given, shares)?;
-    if given.is_empty() {
+    check_count(field, &encoded, shares)?;
+    if encoded.is_empty() {
         return Ok(Arc::default());
     }
     let _checking = CHECKS.acquire().await;
     // Verifying signatures is slow, so keep it off the async runtime.
-    let read = tokio::task::spawn_blocking(move || {
-        let keys = given.iter().enumerate().map(|(index, key)| {
+    let parsed = tokio::task::spawn_blocking(move || {
+        let keys = encoded.iter().enumerate().map(|(index, key)| {
             PgpKey::parse(key, now.as_seconds()).map_err(|error| {
                 Error::invalid_argument(format!("{field}: key number {}: {error}", index + 1))
             })
@@ -54,26 +54,26 @@ pub async fn keys_of(
         keys.collect()
     });
     // The task fails only if the parser panics.
-    let broken = || Error::invalid_argument(format!("{field}: {}", PgpError::Malformed));
-    read.await.unwrap_or_else(|_| Err(broken()))
+    let malformed = || Error::invalid_argument(format!("{field}: {}", PgpError::Malformed));
+    parsed.await.unwrap_or_else(|_| Err(malformed()))
 }
 
 /// Parses the single key from the request field `field`. Returns `None` if it is empty.
 ///
 /// # Errors
 /// The key is unusable.
-pub async fn key_of(
+pub async fn parse_key(
     field: &'static str,
-    given: Vec<u8>,
+    encoded: Vec<u8>,
     now: UnixMillis,
 ) -> Result<Option<PgpKey>, Error> {
-    if given.is_empty() {
+    if encoded.is_empty() {
         return Ok(None);
     }
     let _checking = CHECKS.acquire().await;
-    let read = tokio::task::spawn_blocking(move || PgpKey::parse(&given, now.as_seconds()));
-    let read = read.await.unwrap_or(Err(PgpError::Malformed));
-    let key = read.map_err(|error| Error::invalid_argument(format!("{field}: {error}")))?;
+    let parsed = tokio::task::spawn_blocking(move || PgpKey::parse(&encoded, now.as_seconds()));
+    let parsed = parsed.await.unwrap_or(Err(PgpError::Malformed));
+    let key = parsed.map_err(|error| Error::invalid_argument(format!("{field}: {error}")))?;
     Ok(Some(key))
 }
 
@@ -82,7 +82,7 @@ pub async fn key_of(
 ///
 /// # Errors
 /// Encryption fails.
-pub fn shown(keys: &[PgpKey], shares: Vec<Share>) -> Result<Vec<Share>, Error> {
+pub fn encrypt_shares(keys: &[PgpKey], shares: Vec<Share>) -> Result<Vec<Share>, Error> {
     if keys.is_empty() {
         return Ok(shares);
     }
@@ -109,24 +109,24 @@ pub fn fingerprints(keys: &[PgpKey]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    const RSA: &[u8] = include_bytes!("../../pgp/keys/rsa.asc");
+    const RSA: &[u8] = include_bytes!("../../../support/pgp/keys/rsa.asc");
     /// The fixture's creation time.
-    const MADE_MS: u64 = 1_795_340_000_000;
+    const CREATED_MS: u64 = 1_795_340_000_000;
 
     #[tokio::test]
-    async fn there_is_one_key_for_each_share() {
+    async fn requires_one_valid_key_per_share() {
         let keys = |count| vec![RSA.to_vec(); count];
-        let read = async |count, shares| {
-            keys_of("pgp_keys", keys(count), shares, UnixMillis::new(MADE_MS)).await
+        let parse = async |count, shares| {
+            parse_keys("pgp_keys", keys(count), shares, UnixMillis::new(CREATED_MS)).await
         };
-        assert_eq!(read(2, 2).await.unwrap().len(), 2);
-        assert!(read(0, 2).await.unwrap().is_empty());
+        assert_eq!(parse(2, 2).await.unwrap().len(), 2);
+        assert!(parse(0, 2).await.unwrap().is_empty());
         for (count, shares) in [(1, 2), (3, 2), (1, 0)] {
-            let error = read(count, shares).await.err().unwrap();
+            let error = parse(count, shares).await.err().unwrap();
             assert_eq!(error.code, tonic::Code::InvalidArgument);
         }
         let mixed = vec![RSA.to_vec(), b"garbage".to_vec()];
-        let error = keys_of("pgp_keys", mixed, 2, UnixMillis::new(MADE_MS))
+        let error = parse_keys("pgp_keys", mixed, 2, UnixMillis::new(CREATED_MS))
             .await
             .err()
             .unwrap();
@@ -134,9 +134,9 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_shown_as_they_are_without_keys() {
+    fn shares_are_unchanged_without_keys() {
         let shares = vec![Secret::new(vec![0x0a, 1]), Secret::new(vec![0xff, 2])];
-        let bare = shown(&[], shares).unwrap();
+        let bare = encrypt_shares(&[], shares).unwrap();
         assert_eq!(bare[0].expose(), &[0x0a, 1]);
     }
 }

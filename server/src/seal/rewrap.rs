@@ -15,8 +15,10 @@ use tonic::Code;
 
 use super::{
     Sealer,
-    auto_unseal::{Backoff, POLL_INTERVAL, open_stored, provider_failed, seal_checked},
-    provider::Provider,
+    auto_unseal::{
+        Backoff, POLL_INTERVAL, decrypt_stored_key, encrypt_and_verify, provider_failed,
+    },
+    provider::SealProvider,
 };
 use crate::{
     error::Error,
@@ -35,7 +37,11 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 impl Sealer {
     /// Checks the stored root key when this node becomes active, and periodically after that.
     /// Never returns.
-    pub(super) async fn rewrap_periodically(&self, provider: &dyn Provider, problems: &Problems) {
+    pub(super) async fn rewrap_periodically(
+        &self,
+        provider: &dyn SealProvider,
+        problems: &Problems,
+    ) {
         let is_active = || self.node.is_active() && !self.keys.is_sealed();
         loop {
             let (mut backoff, mut failures) = (Backoff::default(), 0_u32);
@@ -71,18 +77,22 @@ impl Sealer {
 
     /// Rewraps the stored root key if the provider has a newer key. Otherwise, if `decrypt` is set,
     /// verifies that the provider can still decrypt it.
-    async fn check_stored_key(&self, provider: &dyn Provider, decrypt: bool) -> Result<(), Error> {
+    async fn check_stored_key(
+        &self,
+        provider: &dyn SealProvider,
+        decrypt: bool,
+    ) -> Result<(), Error> {
         let Some((root, stored)) = self.root_key()? else {
             return Ok(());
         };
         let is_outdated = provider.is_outdated(&stored).await;
         if is_outdated.map_err(provider_failed)? {
-            let rewrapped = seal_checked(provider, &root).await?;
+            let rewrapped = encrypt_and_verify(provider, &root).await?;
             return self.replace_stored_key(&stored, &rewrapped).await;
         }
         // A key that fails to decrypt is not replaced: this node may be the misconfigured one, and
         // its key would lock out the others.
-        if decrypt && open_stored(provider, &stored).await? != root {
+        if decrypt && decrypt_stored_key(provider, &stored).await? != root {
             let message = "the provider decrypts the stored root key to a different key";
             return Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message));
         }

@@ -8,37 +8,37 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    error::Error, limits::ROTATION_LOOK_MS, problems::Problems, random::SystemRandom, state::State,
+    error::Error, limits::ROTATION_CHECK_MS, problems::Problems, random::SystemRandom, state::State,
 };
 
 /// The health problem reported after `FAILURES_BEFORE_PROBLEM` consecutive failures.
 const STUCK: &str = "key_rotation_stuck";
-const STUCK_LOOKS: u32 = 6;
+const FAILURES_BEFORE_PROBLEM: u32 = 6;
 /// The timeout for one check.
-const LOOK_WAIT: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Spawns the rotation loop, which runs until `deactivated` is cancelled.
-pub fn start(state: State, problems: Arc<Problems>, end: CancellationToken) {
-    tokio::spawn(end.run_until_cancelled_owned(async move {
+pub fn start(state: State, problems: Arc<Problems>, deactivated: CancellationToken) {
+    tokio::spawn(deactivated.run_until_cancelled_owned(async move {
         // Clear the problem on exit, because the next active node takes over.
-        let _ended = Ended(&problems);
-        let mut failed = 0;
+        let _guard = ClearProblemOnDrop(&problems);
+        let mut failures = 0;
         loop {
-            match look(&state).await {
+            match rotate_if_due(&state).await {
                 Ok(added) => {
-                    failed = 0;
+                    failures = 0;
                     problems.clear(STUCK);
                     if added {
                         tracing::info!("rotated the barrier key automatically");
                     }
                 }
                 Err(error) => {
-                    failed += 1;
+                    failures += 1;
                     tracing::debug!(
                         reason = error.reason,
                         "automatic barrier key rotation check failed"
                     );
-                    if failed >= STUCK_LOOKS {
+                    if failures >= FAILURES_BEFORE_PROBLEM {
                         let text = format!(
                             "Failed to check whether the barrier key is due for rotation, \
                              or to rotate it ({}).",
@@ -48,22 +48,22 @@ pub fn start(state: State, problems: Arc<Problems>, end: CancellationToken) {
                     }
                 }
             }
-            sleep(Duration::from_millis(ROTATION_LOOK_MS)).await;
+            sleep(Duration::from_millis(ROTATION_CHECK_MS)).await;
         }
     }));
 }
 
-struct Ended<'a>(&'a Problems);
+struct ClearProblemOnDrop<'a>(&'a Problems);
 
-impl Drop for Ended<'_> {
+impl Drop for ClearProblemOnDrop<'_> {
     fn drop(&mut self) {
         self.0.clear(STUCK);
     }
 }
 
 /// Rotates the key if it is due, and returns whether it did.
-async fn look(state: &State) -> Result<bool, Error> {
-    let rotated = state.commit(Instant::now() + LOOK_WAIT, |pinned, view, _| {
+async fn rotate_if_due(state: &State) -> Result<bool, Error> {
+    let rotated = state.commit(Instant::now() + CHECK_TIMEOUT, |pinned, view, _| {
         Ok(rotate_when_due(view, pinned.now, &mut SystemRandom)?)
     });
     rotated.await

@@ -11,7 +11,7 @@ use std::{
 use crate::{
     error::Error,
     limits::{
-        SHARE_ADDRESSES_MAX, SHARES_AT_ONCE_PER_ADDRESS, SHARES_AT_ONCE_PER_NODE,
+        SHARE_ADDRESSES_MAX, SHARE_BURST_PER_ADDRESS, SHARE_BURST_PER_NODE,
         SHARES_PER_SECOND_PER_ADDRESS, SHARES_PER_SECOND_PER_NODE,
     },
 };
@@ -19,72 +19,70 @@ use crate::{
 /// A node's share rate limits. Authorized callers have their own, so that unauthenticated clients
 /// cannot delay them.
 #[derive(Default)]
-pub struct ShareRate {
-    strangers: Bound,
-    permitted: Bound,
+pub struct ShareRateLimiter {
+    unauthenticated: BucketSet,
+    permitted: BucketSet,
 }
 
-struct Bound(Mutex<Counts>);
+struct BucketSet(Mutex<Buckets>);
 
-struct Counts {
+struct Buckets {
     node: Bucket,
     addresses: HashMap<IpAddr, Bucket>,
     /// Shared by clients whose address is unknown or does not fit in the map.
-    others: Bucket,
+    overflow: Bucket,
 }
 
 /// A token bucket that refills at `per_second` up to `capacity`.
 struct Bucket {
-    left: f64,
-    most: f64,
+    tokens: f64,
+    capacity: f64,
     per_second: f64,
-    seen: Instant,
+    refilled_at: Instant,
 }
 
 impl Bucket {
-    fn new(most: u32, per_second: u32, now: Instant) -> Self {
+    fn new(capacity: u32, per_second: u32, now: Instant) -> Self {
         Self {
-            left: most.into(),
-            most: most.into(),
+            tokens: capacity.into(),
+            capacity: capacity.into(),
             per_second: per_second.into(),
-            seen: now,
+            refilled_at: now,
         }
     }
 
-    fn of_address(now: Instant) -> Self {
-        Self::new(
-            SHARES_AT_ONCE_PER_ADDRESS,
-            SHARES_PER_SECOND_PER_ADDRESS,
-            now,
-        )
+    fn for_address(now: Instant) -> Self {
+        Self::new(SHARE_BURST_PER_ADDRESS, SHARES_PER_SECOND_PER_ADDRESS, now)
     }
 
-    fn fill(&mut self, now: Instant) {
-        let since = now.saturating_duration_since(self.seen).as_secs_f64();
-        self.left = (self.left + since * self.per_second).min(self.most);
-        self.seen = now;
+    fn refill(&mut self, now: Instant) {
+        let since = now
+            .saturating_duration_since(self.refilled_at)
+            .as_secs_f64();
+        self.tokens = (self.tokens + since * self.per_second).min(self.capacity);
+        self.refilled_at = now;
     }
 
     /// Returns the time until a token is available, or zero if one is.
     fn wait(&self) -> Duration {
-        Duration::try_from_secs_f64((1.0 - self.left).max(0.0) / self.per_second)
+        Duration::try_from_secs_f64((1.0 - self.tokens).max(0.0) / self.per_second)
             .unwrap_or(Duration::from_secs(1))
     }
 }
 
-impl Default for Bound {
+impl Default for BucketSet {
     fn default() -> Self {
         let now = Instant::now();
-        Self(Mutex::new(Counts {
-            node: Bucket::new(SHARES_AT_ONCE_PER_NODE, SHARES_PER_SECOND_PER_NODE, now),
+        Self(Mutex::new(Buckets {
+            node: Bucket::new(SHARE_BURST_PER_NODE, SHARES_PER_SECOND_PER_NODE, now),
             addresses: HashMap::new(),
-            others: Bucket::of_address(now),
+            overflow: Bucket::for_address(now),
         }))
     }
 }
 
 /// Returns the IP address in `remote`, without its port.
-pub fn address_of(remote: &str) -> Option<IpAddr> {
+pub fn parse_client_ip(remote: &str) -> Option<IpAddr> {
     remote
         .parse::<SocketAddr>()
         .map(|address| address.ip())
@@ -102,52 +100,52 @@ fn network_of(address: IpAddr) -> IpAddr {
     Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0).into()
 }
 
-impl ShareRate {
+impl ShareRateLimiter {
     /// Counts one share from `remote`. `permitted` is true for an authorized caller.
     ///
     /// # Errors
     /// RESOURCE_EXHAUSTED, with a retry delay, if the limit is exceeded.
     pub fn spend(&self, remote: &str, permitted: bool) -> Result<(), Error> {
-        let bound = match permitted {
+        let buckets = match permitted {
             true => &self.permitted,
-            false => &self.strangers,
+            false => &self.unauthenticated,
         };
-        bound
-            .spend_at(address_of(remote).map(network_of), Instant::now())
+        buckets
+            .spend_at(parse_client_ip(remote).map(network_of), Instant::now())
             .map_err(Error::too_many_shares)
     }
 }
 
-impl Bound {
+impl BucketSet {
     fn spend_at(&self, address: Option<IpAddr>, now: Instant) -> Result<(), Duration> {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Counts {
+        let Buckets {
             node,
             addresses,
-            others,
+            overflow,
         } = &mut *counts;
         let is_known = address.is_some_and(|address| addresses.contains_key(&address));
         if !is_known && addresses.len() >= SHARE_ADDRESSES_MAX {
             // A full bucket is the same as a new one, so it can be dropped.
             addresses.retain(|_, bucket| {
-                bucket.fill(now);
-                bucket.left < bucket.most
+                bucket.refill(now);
+                bucket.tokens < bucket.capacity
             });
         }
-        let own = match address {
+        let client = match address {
             Some(address) if is_known || addresses.len() < SHARE_ADDRESSES_MAX => addresses
                 .entry(address)
-                .or_insert_with(|| Bucket::of_address(now)),
-            _ => others,
+                .or_insert_with(|| Bucket::for_address(now)),
+            _ => overflow,
         };
-        own.fill(now);
-        node.fill(now);
-        let wait = own.wait().max(node.wait());
+        client.refill(now);
+        node.refill(now);
+        let wait = client.wait().max(node.wait());
         if wait > Duration::ZERO {
             return Err(wait);
         }
-        own.left -= 1.0;
-        node.left -= 1.0;
+        client.tokens -= 1.0;
+        node.tokens -= 1.0;
         Ok(())
     }
 }
@@ -156,7 +154,7 @@ impl Bound {
 mod tests {
     use super::*;
 
-    fn many(rate: &Bound, address: u32, count: u32, now: Instant) -> u32 {
+    fn count_allowed(rate: &BucketSet, address: u32, count: u32, now: Instant) -> u32 {
         let address = Some(IpAddr::V4(address.into()));
         (0..count)
             .map(|_| u32::from(rate.spend_at(address, now).is_ok()))
@@ -164,29 +162,34 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_its_share_and_a_node_its_own() {
-        let rate = Bound::default();
+    fn address_and_node_limits_both_apply() {
+        let rate = BucketSet::default();
         let start = Instant::now();
-        assert_eq!(many(&rate, 1, 1_000, start), SHARES_AT_ONCE_PER_ADDRESS);
+        assert_eq!(
+            count_allowed(&rate, 1, 1_000, start),
+            SHARE_BURST_PER_ADDRESS
+        );
         let wait = rate.spend_at(Some(IpAddr::V4(1.into())), start);
         let wait = wait.unwrap_err();
         assert!(wait > Duration::ZERO && wait <= Duration::from_secs(1));
         // Other addresses are unaffected.
-        assert_eq!(many(&rate, 2, 10, start), 10);
+        assert_eq!(count_allowed(&rate, 2, 10, start), 10);
         let later = start + Duration::from_secs(2);
         assert_eq!(
-            many(&rate, 1, 1_000, later),
+            count_allowed(&rate, 1, 1_000, later),
             2 * SHARES_PER_SECOND_PER_ADDRESS
         );
         // The node-wide limit applies to all addresses together.
-        let taken: u32 = (10..1_000).map(|a| many(&rate, a, 100, later)).sum();
-        assert!(taken <= SHARES_AT_ONCE_PER_NODE, "{taken}");
-        assert_eq!(many(&rate, 2_000, 10, later), 0);
+        let taken: u32 = (10..1_000)
+            .map(|a| count_allowed(&rate, a, 100, later))
+            .sum();
+        assert!(taken <= SHARE_BURST_PER_NODE, "{taken}");
+        assert_eq!(count_allowed(&rate, 2_000, 10, later), 0);
     }
 
     #[test]
-    fn strangers_take_nothing_from_who_may() {
-        let rate = ShareRate::default();
+    fn unauthenticated_clients_do_not_use_up_the_authorized_limit() {
+        let rate = ShareRateLimiter::default();
         let spend = |permitted| rate.spend("10.0.0.1:1", permitted);
         while spend(false).is_ok() {}
         assert!(spend(true).is_ok());
@@ -194,23 +197,29 @@ mod tests {
 
     #[test]
     fn memory_is_bounded() {
-        let rate = Bound::default();
+        let rate = BucketSet::default();
         let mut now = Instant::now();
         for address in 0..20_000 {
             now += Duration::from_millis(20);
-            many(&rate, address, 1, now);
+            count_allowed(&rate, address, 1, now);
             let known = rate.0.lock().unwrap().addresses.len();
             assert!(known <= SHARE_ADDRESSES_MAX);
         }
     }
 
     #[test]
-    fn ports_are_no_other_address() {
-        assert_eq!(address_of("127.0.0.1:1"), address_of("127.0.0.1:2"));
-        assert_eq!(address_of("[::1]:1"), address_of("::1"));
-        assert_eq!(address_of("[::ffff:10.0.0.1]:1"), address_of("10.0.0.1:9"));
-        assert_eq!(address_of(""), None);
-        let network = |text: &str| address_of(text).map(network_of);
+    fn ports_are_ignored_and_ipv6_is_grouped_by_network() {
+        assert_eq!(
+            parse_client_ip("127.0.0.1:1"),
+            parse_client_ip("127.0.0.1:2")
+        );
+        assert_eq!(parse_client_ip("[::1]:1"), parse_client_ip("::1"));
+        assert_eq!(
+            parse_client_ip("[::ffff:10.0.0.1]:1"),
+            parse_client_ip("10.0.0.1:9")
+        );
+        assert_eq!(parse_client_ip(""), None);
+        let network = |text: &str| parse_client_ip(text).map(network_of);
         assert_eq!(network("[2001:db8::1]:1"), network("2001:db8::9:1"));
         assert_ne!(network("2001:db8::1"), network("2001:db8:0:1::1"));
         assert_ne!(network("10.0.0.1"), network("10.0.0.2"));

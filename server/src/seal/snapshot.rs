@@ -9,8 +9,8 @@ use tonic::Code;
 
 use super::{
     Sealer,
-    auto_unseal::{open_stored, seal_checked},
-    provider::Provider,
+    auto_unseal::{decrypt_stored_key, encrypt_and_verify},
+    provider::SealProvider,
 };
 use crate::error::Error;
 
@@ -59,14 +59,14 @@ impl Sealer {
         ) {
             (Ok(()), _) => return Ok(None),
             (Err(error), None) => error,
-            (Err(_), Some(root)) => match seal_checked(provider, &root).await {
+            (Err(_), Some(root)) => match encrypt_and_verify(provider, &root).await {
                 Ok(rewrapped) => return Ok(Some(rewrapped)),
                 Err(error) => error,
             },
         };
         // A provider that fails for this cluster's own key is down; the snapshot may be fine.
         if let Some((_, current)) = self.root_key()? {
-            open_stored(provider, &current).await?;
+            decrypt_stored_key(provider, &current).await?;
         }
         let kind = provider.kind();
         Err(rejected(format!(
@@ -80,11 +80,11 @@ impl Sealer {
 
 /// Decrypts the snapshot's root key and verifies it against the snapshot's keyring.
 async fn check_decrypts(
-    provider: &dyn Provider,
+    provider: &dyn SealProvider,
     stored: &StoredRootKey,
     snapshot: &dyn Store,
 ) -> Result<(), Error> {
-    let root = open_stored(provider, stored).await?;
+    let root = decrypt_stored_key(provider, stored).await?;
     match read_plain::<Keyrings>(snapshot, &())? {
         Some(keyring) if Keyring::open(&root, &keyring).is_ok() => Ok(()),
         _ => Err(rejected(

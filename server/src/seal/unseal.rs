@@ -3,18 +3,18 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use tenure_admission::{ClientNetwork, SlotClass};
 use tenure_core::{
     barrier::shamir::Share,
     state::{ShareDigestSets, ShareDigests, read_plain},
 };
-use tenure_places::{Claim, Network};
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, sleep},
 };
 use tonic::Code;
 
-use super::{CATCH_UP_WAIT, Sealer, Status, attempt::Standing, attempts};
+use super::{CATCH_UP_WAIT, SealStatus, Sealer, attempt::ShareValidity, attempts};
 use crate::{error::Error, state::StateView};
 
 /// The maximum number of concurrent unseal requests, counted separately for known shares and for
@@ -23,18 +23,18 @@ pub(super) const UNSEAL_CALLS_MAX: usize = 8;
 /// How long a submitted share waits for this node to find the cluster that it will join.
 pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(20);
 /// The polling interval during that wait.
-const CLUSTER_LOOK_EVERY: Duration = Duration::from_millis(50);
+const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Sealer {
     /// Returns a permit for an unseal request, or `None` if there are too many. Holders of a real
     /// share never wait behind clients that submit fake ones.
-    pub fn turn(&self, is_holder: bool) -> Option<OwnedSemaphorePermit> {
-        let turns = &self.turns[usize::from(is_holder)];
-        Arc::clone(turns).try_acquire_owned().ok()
+    pub fn try_acquire_unseal_permit(&self, is_holder: bool) -> Option<OwnedSemaphorePermit> {
+        let permits = &self.unseal_permits[usize::from(is_holder)];
+        Arc::clone(permits).try_acquire_owned().ok()
     }
 
     /// Returns whether this node is waiting for key shares.
-    pub fn takes_shares(&self) -> bool {
+    pub fn accepts_shares(&self) -> bool {
         self.provider.is_none() && self.keys.is_sealed()
     }
 
@@ -42,7 +42,7 @@ impl Sealer {
     /// will join.
     fn digests(&self) -> Result<Option<ShareDigests>, Error> {
         if self.config()?.is_none() {
-            return Ok(self.candidate().and_then(|candidate| candidate.digests));
+            return Ok(self.join_target().and_then(|target| target.digests));
         }
         let state = StateView(self.node.view()?);
         Ok(read_plain::<ShareDigestSets>(&state, &())?)
@@ -51,24 +51,24 @@ impl Sealer {
     /// Returns whether a share matches one of the digests known to this node.
     pub fn knows_share(&self, share: &Share) -> bool {
         let digests = self.digests().ok().flatten();
-        digests.is_some_and(|digests| digests.has(share))
+        digests.is_some_and(|digests| digests.contains(share))
     }
 
     /// Verifies a share against the digests, and rejects it if it is definitely invalid.
-    async fn judge(&self, share: &Share) -> Result<Standing, Error> {
+    async fn check_share(&self, share: &Share) -> Result<ShareValidity, Error> {
         if self.knows_share(share) {
-            return Ok(Standing::Right);
+            return Ok(ShareValidity::Verified);
         }
         if self.digests()?.is_none() {
-            return Ok(Standing::Unjudged);
+            return Ok(ShareValidity::Unverified);
         }
         // The share may come from a rekey that this node has not applied yet.
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let is_current = !self.node.is_initialized() || self.node.is_current(deadline).await;
         match (self.knows_share(share), is_current) {
-            (true, _) => Ok(Standing::Right),
+            (true, _) => Ok(ShareValidity::Verified),
             (false, true) => Err(attempts::unknown_share()),
-            (false, false) => Ok(Standing::Unjudged),
+            (false, false) => Ok(ShareValidity::Unverified),
         }
     }
 
@@ -77,20 +77,22 @@ impl Sealer {
     ///
     /// # Errors
     /// RESOURCE_EXHAUSTED if too many shares are waiting, from this address or in total.
-    pub async fn wait_for_cluster(&self, by: Option<IpAddr>) -> Result<(), Error> {
-        let looks = !self.retry_join.is_empty() && self.provider.is_none();
-        if !looks || self.split()?.is_some() {
+    pub async fn wait_for_cluster(&self, source: Option<IpAddr>) -> Result<(), Error> {
+        let is_joining = !self.retry_join.is_empty() && self.provider.is_none();
+        if !is_joining || self.share_config()?.is_some() {
             return Ok(());
         }
-        let place = self.early_shares.take(Network::of(by), Claim::Common);
-        let _place = place.map_err(|_| {
+        let slot = self
+            .early_shares
+            .acquire(ClientNetwork::from_address(source), SlotClass::Common);
+        let _slot = slot.map_err(|_| {
             let message = "too many key shares are waiting for this node to find its cluster; submit \
                  the share again once the cluster is reachable";
             Error::new(Code::ResourceExhausted, "BUSY", message)
         })?;
         let deadline = Instant::now() + CLUSTER_WAIT;
-        while self.split()?.is_none() && Instant::now() < deadline {
-            sleep(CLUSTER_LOOK_EVERY).await;
+        while self.share_config()?.is_none() && Instant::now() < deadline {
+            sleep(CLUSTER_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -99,10 +101,10 @@ impl Sealer {
     ///
     /// # Errors
     /// The state cannot be read.
-    pub async fn reset(&self, by: Option<IpAddr>) -> Result<Status, Error> {
+    pub async fn reset(&self, source: Option<IpAddr>) -> Result<SealStatus, Error> {
         let mut attempt = self.attempt.lock().await;
-        attempt.take_back(by);
-        self.show(&attempt);
+        attempt.reset_from(source);
+        self.publish_progress(&attempt);
         drop(attempt);
         self.status()
     }
@@ -113,7 +115,7 @@ impl Sealer {
     /// INVALID_ARGUMENT for an invalid share, or shares that do not reconstruct the key.
     /// FAILED_PRECONDITION if the node has no cluster. If unsealing fails with UNAVAILABLE,
     /// verified shares are kept, and submitting any of them again retries it.
-    pub async fn unseal(&self, share: Share, by: Option<IpAddr>) -> Result<Status, Error> {
+    pub async fn unseal(&self, share: Share, source: Option<IpAddr>) -> Result<SealStatus, Error> {
         // With auto-unseal, shares are recovery shares and do not unseal the node.
         if self.provider.is_some() {
             return self.status();
@@ -123,46 +125,51 @@ impl Sealer {
         }
         let threshold = self.threshold()?;
         attempts::check_length(&share, threshold)?;
-        let standing = self.judge(&share).await?;
+        let validity = self.check_share(&share).await?;
         let mut attempt = self.attempt.lock().await;
         if !self.keys.is_sealed() {
             return self.status();
         }
         // The threshold may have changed while this request waited for the lock.
         let threshold = self.threshold()?;
-        attempt.judge_again(|given| self.knows_share(given));
-        let complete = attempt.add(share, standing, by, threshold);
-        self.show(&attempt);
+        attempt.retain_valid(|submitted| self.knows_share(submitted));
+        let complete = attempt.add(share, validity, source, threshold);
+        self.publish_progress(&attempt);
         drop(attempt);
         if let Some(shares) = complete {
-            self.open_by_shares(&shares, standing).await?;
+            self.unseal_with_shares(&shares, validity).await?;
         }
         self.status()
     }
 
-    async fn open_by_shares(&self, shares: &[Share], standing: Standing) -> Result<(), Error> {
+    async fn unseal_with_shares(
+        &self,
+        shares: &[Share],
+        validity: ShareValidity,
+    ) -> Result<(), Error> {
         // These shares may be fake, so do not hold the lock: other clients must be able to submit
         // theirs.
-        let found = self.try_out(shares).await;
+        let verified = self.verify_shares(shares).await;
         let mut attempt = self.attempt.lock().await;
         if !self.keys.is_sealed() {
             return Ok(());
         }
-        let opened = match found {
-            Ok(found) => self.open(found).await,
+        let result = match verified {
+            Ok(verified) => self.unseal_verified(verified).await,
             Err(error) => Err(error),
         };
-        match &opened {
+        match &result {
             Ok(()) => attempt.clear(),
-            Err(error) if standing == Standing::Right && error.code == Code::Unavailable => {}
-            Err(_) => attempt.judged(shares),
+            Err(error)
+                if validity == ShareValidity::Verified && error.code == Code::Unavailable => {}
+            Err(_) => attempt.discard(shares),
         }
-        self.show(&attempt);
-        opened
+        self.publish_progress(&attempt);
+        result
     }
 
     fn threshold(&self) -> Result<u8, Error> {
-        let split = self.split()?;
+        let split = self.share_config()?;
         split.map(|(_, threshold)| threshold).ok_or_else(|| {
             Error::new(
                 Code::FailedPrecondition,
@@ -177,9 +184,9 @@ impl Sealer {
 mod tests {
     use std::path::Path;
 
+    use tenure_admission::SlotLimits;
     use tenure_core::types::Secret;
     use tenure_edge::config::HostPort;
-    use tenure_places::Bounds;
     use tenure_raft::{
         clock::SystemClock,
         node::{Node, NodeConfig, TokensOnly},
@@ -190,19 +197,19 @@ mod tests {
     use tokio::{task::JoinSet, time::timeout};
 
     use super::*;
-    use crate::{config::RetryJoin, limits::EARLY_SHARES_MAX, seal::Candidate};
+    use crate::{config::RetryJoin, limits::EARLY_SHARES_MAX, seal::JoinTarget};
 
     /// An address that nothing listens on.
-    const NOWHERE: &str = "127.0.0.1:1";
+    const UNREACHABLE: &str = "127.0.0.1:1";
 
     /// Starts a node that is configured to join a cluster but has not found it.
-    async fn lost(dir: &Path) -> Arc<Sealer> {
+    async fn joining_node(dir: &Path) -> Arc<Sealer> {
         let config = NodeConfig {
             data_dir: dir.to_owned(),
             name: "lost".to_owned(),
             peer_listen: "127.0.0.1:0".parse().unwrap(),
-            peer_address: NOWHERE.to_owned(),
-            api_address: format!("http://{NOWHERE}"),
+            peer_address: UNREACHABLE.to_owned(),
+            api_address: format!("http://{UNREACHABLE}"),
             seeds: Vec::new(),
             timing: Timing::default(),
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
@@ -227,9 +234,9 @@ mod tests {
     }
 
     /// Simulates finding a cluster that has no share digests and has since become unreachable.
-    fn find(sealer: &Sealer) {
-        *sealer.candidate.lock().unwrap() = Some(Candidate {
-            addresses: vec![NOWHERE.to_owned()],
+    fn find_cluster(sealer: &Sealer) {
+        *sealer.join_target.lock().unwrap() = Some(JoinTarget {
+            addresses: vec![UNREACHABLE.to_owned()],
             shares: 5,
             threshold: 2,
             digests: None,
@@ -237,49 +244,49 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn shares_wait_for_the_cluster_and_one_client_has_its_part_of_them() {
+    async fn early_shares_wait_for_the_cluster_with_a_per_client_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let sealer = lost(dir.path()).await;
+        let sealer = joining_node(dir.path()).await;
         let [one, other] = [1, 2].map(|host| Some([10, 0, 0, host].into()));
-        let wait = |by| {
+        let wait = |source| {
             let sealer = Arc::clone(&sealer);
-            async move { sealer.wait_for_cluster(by).await }
+            async move { sealer.wait_for_cluster(source).await }
         };
         let mut waiting = JoinSet::new();
-        let each = Bounds::shared(EARLY_SHARES_MAX).each;
-        (0..each).for_each(|_| drop(waiting.spawn(wait(one))));
-        while sealer.early_shares.taken() < each {
+        let per_client = SlotLimits::with_total(EARLY_SHARES_MAX).per_client;
+        (0..per_client).for_each(|_| drop(waiting.spawn(wait(one))));
+        while sealer.early_shares.in_use() < per_client {
             sleep(Duration::from_millis(1)).await;
         }
-        let refused = wait(one).await.unwrap_err();
-        assert_eq!(refused.reason, "BUSY");
+        let error = wait(one).await.unwrap_err();
+        assert_eq!(error.reason, "BUSY");
         waiting.spawn(wait(other));
-        while sealer.early_shares.taken() == each {
+        while sealer.early_shares.in_use() == per_client {
             sleep(Duration::from_millis(1)).await;
         }
-        find(&sealer);
+        find_cluster(&sealer);
         for waited in waiting.join_all().await {
             waited.unwrap();
         }
-        assert_eq!(sealer.early_shares.taken(), 0);
+        assert_eq!(sealer.early_shares.in_use(), 0);
         sealer.node.shutdown().await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn shares_that_are_tried_out_hold_up_nobody() {
+    async fn verifying_shares_does_not_block_other_submissions() {
         let dir = tempfile::tempdir().unwrap();
-        let sealer = lost(dir.path()).await;
-        find(&sealer);
-        let give = |number| {
+        let sealer = joining_node(dir.path()).await;
+        find_cluster(&sealer);
+        let submit = |number| {
             let sealer = Arc::clone(&sealer);
             async move { sealer.unseal(Secret::new(vec![number; 33]), None).await }
         };
-        assert_eq!(give(1).await.unwrap().progress, 1);
-        let tried = tokio::spawn(give(2));
-        while sealer.shown().progress == 1 {
+        assert_eq!(submit(1).await.unwrap().progress, 1);
+        let verification = tokio::spawn(submit(2));
+        while sealer.progress_view().progress == 1 {
             sleep(Duration::from_millis(1)).await;
         }
-        let third = timeout(CLUSTER_WAIT / 2, give(3)).await;
+        let third = timeout(CLUSTER_WAIT / 2, submit(3)).await;
         assert_eq!(
             third
                 .expect("a share was blocked by another verification")
@@ -287,8 +294,8 @@ mod tests {
                 .progress,
             1
         );
-        assert!(!tried.is_finished());
-        tried.abort();
+        assert!(!verification.is_finished());
+        verification.abort();
         sealer.node.shutdown().await;
     }
 }

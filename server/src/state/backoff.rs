@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::random::SystemRandom;
 
 /// This many conflicts are normal, and are retried immediately.
-const CONFLICTS_FREE: u32 = 4;
+const IMMEDIATE_RETRIES: u32 = 4;
 /// The maximum backoff, in milliseconds. Only one contender for a key succeeds per commit, so 500
 /// contenders that retried every 100 ms would starve all other work.
 const WAIT_MS_MAX: u64 = 1_000;
@@ -29,15 +29,15 @@ impl Backoff {
         if bound == 0 {
             return;
         }
-        let mut drawn = [0; 8];
-        SystemRandom.fill(&mut drawn);
-        let wait = Duration::from_millis(u64::from_le_bytes(drawn) % (bound + 1));
+        let mut random_bytes = [0; 8];
+        SystemRandom.fill(&mut random_bytes);
+        let wait = Duration::from_millis(u64::from_le_bytes(random_bytes) % (bound + 1));
         sleep_until((Instant::now() + wait).min(deadline)).await;
     }
 
     /// Returns the upper bound of the next random wait, in milliseconds.
     fn bound_ms(&self) -> u64 {
-        match self.conflicts.checked_sub(CONFLICTS_FREE) {
+        match self.conflicts.checked_sub(IMMEDIATE_RETRIES) {
             None | Some(0) => 0,
             Some(more) => 1_u64
                 .checked_shl(more)
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_begin_late_double_and_are_bounded() {
+    fn backoff_starts_after_immediate_retries_and_doubles_to_a_limit() {
         let bounds = [0, 4, 5, 6, 10, 13, 14, 70, u32::MAX];
         let bounds = bounds.map(|conflicts| Backoff { conflicts }.bound_ms());
         assert_eq!(bounds, [0, 0, 2, 4, 64, 512, 1_000, 1_000, 1_000]);
@@ -68,7 +68,7 @@ mod tests {
                 backoff.wait(deadline).await;
             }
         };
-        let ended = tokio::time::timeout(Duration::from_secs(10), waits).await;
-        assert!(ended.is_ok(), "the backoff waited past the deadline");
+        let finished = tokio::time::timeout(Duration::from_secs(10), waits).await;
+        assert!(finished.is_ok(), "the backoff waited past the deadline");
     }
 }

@@ -37,7 +37,7 @@ impl State {
             };
             match self.node.submit(txn, deadline).await {
                 Ok(_) => return Ok(true),
-                Err(error) if passes(&error) => backoff.wait(deadline).await,
+                Err(error) if is_retryable(&error) => backoff.wait(deadline).await,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -46,7 +46,7 @@ impl State {
 
 /// Returns whether the same commit may succeed later. Overload must not prevent writes such as a
 /// user lockout.
-fn passes(error: &SubmitError) -> bool {
+fn is_retryable(error: &SubmitError) -> bool {
     matches!(error, SubmitError::Conflict | SubmitError::Overloaded)
 }
 
@@ -55,8 +55,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_node_does_not_end_a_commit() {
-        assert!(passes(&SubmitError::Conflict) && passes(&SubmitError::Overloaded));
-        assert!(!passes(&SubmitError::NotActive) && !passes(&SubmitError::MaybeApplied));
+    fn only_conflicts_and_overload_are_retried() {
+        assert!(is_retryable(&SubmitError::Conflict) && is_retryable(&SubmitError::Overloaded));
+        assert!(
+            !is_retryable(&SubmitError::NotActive) && !is_retryable(&SubmitError::MaybeApplied)
+        );
     }
 }

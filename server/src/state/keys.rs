@@ -14,13 +14,13 @@ use tenure_core::{
     seal::{SealError, follow},
     state::{
         Keyrings, ReadError, RootKeys, SealConfig, SealConfigs, ShareDigestSets, ShareDigests,
-        Store, StoreError, Stored, StoredRootKeys, key_of, read_plain,
+        Store, StoreError, StoredRecord, StoredRootKeys, key_of, read_plain,
     },
 };
 use tenure_raft::state::Change;
 use tokio::sync::Notify;
 
-use super::rate_limits::Ready;
+use super::rate_limits::RateLimitCache;
 
 /// The keys and caches that exist only while a node is unsealed.
 pub struct Unsealed {
@@ -29,14 +29,14 @@ pub struct Unsealed {
     /// Caches compiled policies and decoded records.
     pub cache: Cache,
     /// Caches the compiled rate limits.
-    pub rates: Ready,
+    pub rates: RateLimitCache,
     pub(crate) join: Arc<JoinKey>,
-    pub(crate) guard: Guard,
+    pub(crate) seal_info: SealInfo,
 }
 
 /// How the root key is protected: by key shares or by a seal provider.
 #[derive(Clone, Debug)]
-pub struct Guard {
+pub struct SealInfo {
     /// The share count and threshold.
     pub(crate) config: SealConfig,
     /// The digests that identify valid shares.
@@ -45,12 +45,12 @@ pub struct Guard {
     pub(crate) has_provider: bool,
 }
 
-impl Guard {
+impl SealInfo {
     /// Reads the seal's details from a state. Returns `None` before init.
     ///
     /// # Errors
     /// The state cannot be read.
-    pub(crate) fn of(state: &dyn Store) -> Result<Option<Self>, ReadError> {
+    pub(crate) fn from_state(state: &dyn Store) -> Result<Option<Self>, ReadError> {
         let Some(config) = read_plain::<SealConfigs>(state, &())? else {
             return Ok(None);
         };
@@ -90,27 +90,27 @@ pub enum KeysError {
 
 impl Unsealed {
     /// Returns whether both have the same root key.
-    pub fn has_root_of(&self, other: &Self) -> bool {
-        self.join.is_of_root_of(&other.join)
+    pub fn has_same_root_key(&self, other: &Self) -> bool {
+        self.join.has_same_root(&other.join)
     }
 
     /// Builds the barrier and the join key.
     ///
     /// # Errors
     /// The keyring holds a key that the ciphers reject.
-    pub fn new(root: &RootKey, keyring: &Keyring, guard: Guard) -> Result<Self, KeysError> {
+    pub fn new(root: &RootKey, keyring: &Keyring, seal_info: SealInfo) -> Result<Self, KeysError> {
         Ok(Self {
             barrier: Arc::new(Barrier::new(keyring)?),
             cache: Cache::default(),
-            rates: Ready::default(),
+            rates: RateLimitCache::default(),
             join: Arc::new(JoinKey::derive(root)?),
-            guard,
+            seal_info,
         })
     }
 
     /// Returns the keys after an entry has written these seal records.
     fn after(&self, written: &dyn Store) -> Result<Self, KeysError> {
-        let guard = self.guard.after(written).map_err(SealError::from)?;
+        let seal_info = self.seal_info.after(written).map_err(SealError::from)?;
         let root = written.get(&key_of::<RootKeys>(&()));
         if root
             .map_err(ReadError::from)
@@ -121,28 +121,28 @@ impl Unsealed {
             return Ok(Self {
                 barrier: self.barrier.clone(),
                 cache: Cache::default(),
-                rates: Ready::default(),
+                rates: RateLimitCache::default(),
                 join: self.join.clone(),
-                guard,
+                seal_info,
             });
         }
         let keys = follow(written, &self.barrier)?;
-        Self::new(&keys.root, &keys.keyring, guard)
+        Self::new(&keys.root, &keys.keyring, seal_info)
     }
 
     /// Returns the keys of a complete state, decrypted with the current ones.
     fn in_state(&self, state: &dyn Store) -> Result<Self, KeysError> {
         let keys = follow(state, &self.barrier)?;
-        let guard = Guard::of(state).map_err(SealError::from)?;
-        let guard = guard.unwrap_or_else(|| self.guard.clone());
-        Self::new(&keys.root, &keys.keyring, guard)
+        let seal_info = SealInfo::from_state(state).map_err(SealError::from)?;
+        let seal_info = seal_info.unwrap_or_else(|| self.seal_info.clone());
+        Self::new(&keys.root, &keys.keyring, seal_info)
     }
 }
 
 /// Holds the node's keys. It is empty while the node is sealed.
 #[derive(Default)]
 pub struct Keys {
-    held: ArcSwapOption<Unsealed>,
+    current: ArcSwapOption<Unsealed>,
     /// The revision of the latest applied key change. The lock also serializes changes to the keys.
     changed: Mutex<u64>,
     /// Notified when the node seals itself because it cannot follow a key change.
@@ -152,12 +152,12 @@ pub struct Keys {
 impl Keys {
     /// Returns the keys, or `None` while sealed.
     pub fn get(&self) -> Option<Arc<Unsealed>> {
-        self.held.load_full()
+        self.current.load_full()
     }
 
     /// Returns whether the node is sealed.
     pub fn is_sealed(&self) -> bool {
-        self.held.load().is_none()
+        self.current.load().is_none()
     }
 
     /// Installs keys that were loaded from the state at `revision`. Returns `false` if a later key
@@ -167,21 +167,21 @@ impl Keys {
         let is_current = revision >= *changed;
         if is_current {
             // From here on, apply keeps them up to date.
-            self.held.store(Some(Arc::new(keys)));
+            self.current.store(Some(Arc::new(keys)));
         }
         is_current
     }
 
     /// Drops the keys.
     pub fn close(&self) {
-        let _one = self.changed();
-        self.held.store(None);
+        let _guard = self.changed();
+        self.current.store(None);
     }
 
     /// Follows the key changes in an applied batch, before the new state becomes visible. Seals the
     /// node if it cannot.
     pub fn applied(&self, changes: &[Change]) {
-        let concern = [
+        let seal_keys = [
             key_of::<Keyrings>(&()),
             key_of::<RootKeys>(&()),
             key_of::<SealConfigs>(&()),
@@ -189,11 +189,11 @@ impl Keys {
             key_of::<StoredRootKeys>(&()),
         ];
         let newest = changes.iter().filter_map(|change| match change {
-            Change::Put { key, revision, .. } if concern.contains(key) => Some(*revision),
+            Change::Put { key, revision, .. } if seal_keys.contains(key) => Some(*revision),
             _ => None,
         });
         if let Some(revision) = newest.max() {
-            self.follow(revision, &Written(changes), Unsealed::after);
+            self.follow(revision, &WrittenRecords(changes), Unsealed::after);
         }
     }
 
@@ -204,7 +204,7 @@ impl Keys {
 
     /// Returns the keys that [`Keys::replaced`] would install, or `None` if it would seal this node
     /// or the node is already sealed.
-    pub fn followed(&self, state: &dyn Store) -> Option<Unsealed> {
+    pub fn keys_for_state(&self, state: &dyn Store) -> Option<Unsealed> {
         self.get().and_then(|keys| keys.in_state(state).ok())
     }
 
@@ -212,16 +212,16 @@ impl Keys {
         &self,
         revision: u64,
         store: &dyn Store,
-        followed: fn(&Unsealed, &dyn Store) -> Result<Unsealed, KeysError>,
+        next_keys: fn(&Unsealed, &dyn Store) -> Result<Unsealed, KeysError>,
     ) {
         let mut changed = self.changed();
         *changed = revision;
         let Some(keys) = self.get() else { return };
-        match followed(&keys, store) {
-            Ok(followed) => self.held.store(Some(Arc::new(followed))),
+        match next_keys(&keys, store) {
+            Ok(next_keys) => self.current.store(Some(Arc::new(next_keys))),
             Err(error) => {
                 tracing::error!(%error, "this node's keys cannot decrypt the new state; sealing");
-                self.held.store(None);
+                self.current.store(None);
                 self.lost.notify_one();
             }
         }
@@ -239,17 +239,17 @@ impl Keys {
 
 /// A read-only store of the records that one batch wrote. The root key and the keyring always
 /// change together, so these records are enough to follow a change.
-struct Written<'a>(&'a [Change]);
+struct WrittenRecords<'a>(&'a [Change]);
 
-impl Store for Written<'_> {
-    fn get(&self, wanted: &[u8]) -> Result<Option<Stored>, StoreError> {
+impl Store for WrittenRecords<'_> {
+    fn get(&self, wanted: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
         let found = self.0.iter().rev().find_map(|change| match change {
             Change::Put {
                 key,
                 value,
                 revision,
                 ..
-            } if key == wanted => Some(Stored {
+            } if key == wanted => Some(StoredRecord {
                 value: value.clone(),
                 create_revision: *revision,
                 mod_revision: *revision,
@@ -264,7 +264,7 @@ impl Store for Written<'_> {
         _start: &[u8],
         _end: &[u8],
         _limit: usize,
-    ) -> Result<Vec<(Bytes, Stored)>, StoreError> {
+    ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
         Ok(Vec::new())
     }
 

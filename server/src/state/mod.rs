@@ -4,12 +4,12 @@
 
 mod backoff;
 mod commit;
-mod due;
 mod keys;
 mod observer;
 mod rate_limits;
 mod store;
 mod waiting;
+mod wakeup;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -29,17 +29,17 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::{backoff::Backoff, waiting::ActiveNodeWait};
 pub use self::{
-    due::ExpirationWakeup,
-    keys::{Guard, Keys, KeysError, Unsealed},
-    observer::{Observer, Revoked},
-    rate_limits::{Limited, RateLimitHeaders, RateLimiter},
+    keys::{Keys, KeysError, SealInfo, Unsealed},
+    observer::{SharedRevocations, StateObserver},
+    rate_limits::{RateLimitHeaders, RateLimited, RateLimiter},
     store::{StateView, transaction},
-    waiting::Waiting,
+    waiting::WaitLimiter,
+    wakeup::ExpirationWakeup,
 };
 use crate::error::Error;
 
 /// The interval at which a read that allows stale state checks for loss of quorum.
-const QUORUM_LOOK_EVERY: Duration = Duration::from_millis(50);
+const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A handle to a node's state. Clones share it.
 #[derive(Clone)]
@@ -49,11 +49,11 @@ pub struct State {
     /// The node's keys, which are absent while it is sealed.
     pub keys: Arc<Keys>,
     /// The pending revocations.
-    pub revoked: Arc<Revoked>,
+    pub revoked: Arc<SharedRevocations>,
     /// The default and maximum TTLs.
     pub ttl: Arc<ArcSwap<TtlConfig>>,
     /// Limits the requests that wait for an active node.
-    pub waiting: Arc<Waiting>,
+    pub waiting: Arc<WaitLimiter>,
 }
 
 /// A pinned state, with its revocations and time.
@@ -66,7 +66,7 @@ pub struct Pinned {
     pub now: UnixMillis,
     /// False if the state may be stale because there was no quorum. A state pinned without
     /// `confirm` also has this set, because its commit will confirm it.
-    pub is_proven: bool,
+    pub is_quorum_confirmed: bool,
 }
 
 impl Pinned {
@@ -76,7 +76,7 @@ impl Pinned {
         view: &'a View<'a>,
         keys: &'a Unsealed,
         ttl: &'a TtlConfig,
-        sent: &'a dyn RequestParameters,
+        parameters: &'a dyn RequestParameters,
         remote: Option<IpAddr>,
     ) -> token::Context<'a> {
         token::Context {
@@ -85,7 +85,7 @@ impl Pinned {
             cache: &keys.cache,
             ttl,
             now: self.now,
-            sent,
+            parameters,
             remote,
             wrap_ttl: None,
         }
@@ -116,19 +116,19 @@ impl State {
     ///
     /// # Errors
     /// As [`State::pin`].
-    pub async fn pin_last(&self, deadline: Instant) -> Result<Pinned, Error> {
-        let lost = async {
+    pub async fn pin_allowing_stale(&self, deadline: Instant) -> Result<Pinned, Error> {
+        let quorum_lost = async {
             while self.node.quorum() == Quorum::Held {
-                sleep(QUORUM_LOOK_EVERY).await;
+                sleep(QUORUM_POLL_INTERVAL).await;
             }
         };
         tokio::select! {
             biased;
             pinned = self.pin(true, deadline) => return pinned,
-            () = lost => {}
+            () = quorum_lost => {}
         }
         let mut pinned = self.pin(false, deadline).await?;
-        pinned.is_proven = false;
+        pinned.is_quorum_confirmed = false;
         Ok(pinned)
     }
 
@@ -156,19 +156,19 @@ impl State {
                 return Err(Error::deadline(Applied::No));
             }
             // The revocations must match the view, so retry if they change while it is taken.
-            let before = self.revoked.now();
+            let before = self.revoked.snapshot();
             let view = match self.node.view() {
                 Err(ReadError::Replacing) if confirm && active_node.wait().await => continue,
                 view => view?,
             };
-            let revocations = self.revoked.now();
+            let revocations = self.revoked.snapshot();
             if Arc::ptr_eq(&before, &revocations) {
                 let now_ms = confirmed_ms.max(self.node.cluster_time_ms());
                 return Ok(Pinned {
                     now: UnixMillis::new(now_ms.max(view.time_ms())),
                     state: StateView(view),
                     revocations,
-                    is_proven: true,
+                    is_quorum_confirmed: true,
                 });
             }
         }

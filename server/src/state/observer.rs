@@ -17,30 +17,30 @@ use super::{ExpirationWakeup, Keys, RateLimiter, StateView};
 
 /// The current set of pending revocations. Readers get an immutable snapshot, which apply replaces.
 #[derive(Default)]
-pub struct Revoked(ArcSwap<Revocations>);
+pub struct SharedRevocations(ArcSwap<Revocations>);
 
-impl Revoked {
+impl SharedRevocations {
     /// Returns the current set.
-    pub fn now(&self) -> Arc<Revocations> {
+    pub fn snapshot(&self) -> Arc<Revocations> {
         self.0.load_full()
     }
 }
 
 /// The components that apply notifies.
-pub struct Observer {
+pub struct StateObserver {
     /// This node's keys.
     pub keys: Arc<Keys>,
     /// The pending revocations.
-    pub revoked: Arc<Revoked>,
+    pub revoked: Arc<SharedRevocations>,
     /// Wakes the expiration manager.
-    pub due: Arc<ExpirationWakeup>,
+    pub wakeup: Arc<ExpirationWakeup>,
     /// Notified when the rate limits change.
     pub rates: Arc<RateLimiter>,
     /// Called when an external credential is queued for revocation.
-    pub credential_ended: Box<dyn Fn() + Send + Sync>,
+    pub on_revocation_queued: Box<dyn Fn() + Send + Sync>,
 }
 
-impl ApplyObserver for Observer {
+impl ApplyObserver for StateObserver {
     fn applied(&self, applied: AppliedBatch<'_>) {
         self.keys.applied(applied.changes);
         self.rates.applied(applied.changes, applied.revision);
@@ -49,31 +49,31 @@ impl ApplyObserver for Observer {
             _ => None,
         });
         if let Some(earliest) = earliest.min() {
-            self.due.written(earliest, applied.revision);
+            self.wakeup.expiry_written(earliest, applied.revision);
         }
-        let left_over = applied.changes.iter().any(|change| match change {
-            Change::Put { key, .. } => CleanupQueue::concerns(key),
+        let has_cleanup_task = applied.changes.iter().any(|change| match change {
+            Change::Put { key, .. } => CleanupQueue::owns_key(key),
             _ => false,
         });
-        if left_over {
-            self.due.left_over(applied.revision);
+        if has_cleanup_task {
+            self.wakeup.cleanup_queued(applied.revision);
         }
-        let ended = applied.changes.iter().any(|change| match change {
-            Change::Put { key, .. } => CredentialQueue::is_ended(key),
+        let has_queued_revocation = applied.changes.iter().any(|change| match change {
+            Change::Put { key, .. } => CredentialQueue::awaits_revocation(key),
             _ => false,
         });
-        if ended {
-            (self.credential_ended)();
+        if has_queued_revocation {
+            (self.on_revocation_queued)();
         }
-        let concerns = applied.changes.iter().any(|change| match change {
-            Change::Put { key, .. } | Change::Delete { key, .. } => Revocations::concerns(key),
-            Change::DeleteRange { start, end, .. } => Revocations::concerns_range(start, end),
+        let affects_revocations = applied.changes.iter().any(|change| match change {
+            Change::Put { key, .. } | Change::Delete { key, .. } => Revocations::tracks_key(key),
+            Change::DeleteRange { start, end, .. } => Revocations::tracks_range(start, end),
         });
-        if !concerns {
+        if !affects_revocations {
             return;
         }
         // The clone shares its unchanged parts with the set that readers hold.
-        let mut set = Revocations::clone(&self.revoked.now());
+        let mut set = Revocations::clone(&self.revoked.snapshot());
         for change in applied.changes {
             match change {
                 Change::Put { key, revision, .. } => set.put(key, *revision),
@@ -82,7 +82,7 @@ impl ApplyObserver for Observer {
             }
         }
         self.revoked.0.store(Arc::new(set));
-        self.due.revoked();
+        self.wakeup.revocations_changed();
     }
 
     fn reset(&self, state: &State) {

@@ -17,25 +17,25 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use tenure_admission::ClientNetwork;
 use tenure_core::{
-    quota::{RateRules, Verdict},
+    quota::{RateDecision, RateRules},
     state::{RateLimits, TAG, Table, View},
 };
-use tenure_places::Network;
 use tenure_raft::{node::Node, state::Change};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
-use self::clients::Clients;
+use self::clients::ClientTable;
 use super::{StateView, Unsealed};
 use crate::error::Error;
 
 /// The cached, compiled rate limits.
 #[derive(Default)]
-pub struct Ready(ArcSwapOption<Rules>);
+pub struct RateLimitCache(ArcSwapOption<CompiledLimits>);
 
 /// The compiled limits, and the state that they were read from.
-struct Rules {
+struct CompiledLimits {
     /// The number of times the state had been replaced.
     epoch: u64,
     revision: u64,
@@ -49,8 +49,8 @@ pub struct RateLimiter {
     /// The revision of the last change.
     changed: AtomicU64,
     /// Allocated when a limit first applies.
-    clients: OnceLock<Clients>,
-    began: Instant,
+    clients: OnceLock<ClientTable>,
+    started: Instant,
 }
 
 impl Default for RateLimiter {
@@ -59,7 +59,7 @@ impl Default for RateLimiter {
             epoch: AtomicU64::new(0),
             changed: AtomicU64::new(0),
             clients: OnceLock::new(),
-            began: Instant::now(),
+            started: Instant::now(),
         }
     }
 }
@@ -71,32 +71,32 @@ pub struct RateLimitHeaders(Option<(u32, u32)>);
 impl RateLimitHeaders {
     /// Adds the headers to a response.
     pub fn write_to(self, headers: &mut MetadataMap) {
-        if let Some((limit, left)) = self.0 {
+        if let Some((limit, remaining)) = self.0 {
             headers.insert("x-ratelimit-limit", limit.into());
-            headers.insert("x-ratelimit-remaining", left.into());
+            headers.insert("x-ratelimit-remaining", remaining.into());
         }
     }
 }
 
 /// A request that exceeded its rate limit.
-pub struct Limited {
+pub struct RateLimited {
     /// The time until the next request is allowed.
-    pub after: Duration,
+    pub retry_after: Duration,
     /// The rate limit headers, if enabled.
     pub headers: RateLimitHeaders,
 }
 
-impl Limited {
+impl RateLimited {
     /// Returns the error for the client.
     pub fn error(&self) -> Error {
-        Error::rate_limited(self.after)
+        Error::rate_limited(self.retry_after)
     }
 
     /// Adds the rate limit and `retry-after` headers to the error response, if enabled.
     pub fn write_to(&self, headers: &mut MetadataMap) {
         self.headers.write_to(headers);
         if self.headers.0.is_some() {
-            let seconds = self.after.as_millis().div_ceil(1_000);
+            let seconds = self.retry_after.as_millis().div_ceil(1_000);
             headers.insert(
                 "retry-after",
                 u64::try_from(seconds).unwrap_or(u64::MAX).into(),
@@ -135,22 +135,22 @@ impl RateLimiter {
         node: &Node,
         path: &str,
         client: Option<SocketAddr>,
-    ) -> Result<RateLimitHeaders, Limited> {
-        let Some(ready) = self.ready(keys, node) else {
+    ) -> Result<RateLimitHeaders, RateLimited> {
+        let Some(compiled) = self.current_limits(keys, node) else {
             return Ok(RateLimitHeaders::default());
         };
-        let rules = &ready.rules;
+        let rules = &compiled.rules;
         let Some(rule) = rules.rule(path) else {
             return Ok(RateLimitHeaders::default());
         };
-        let clients = self.clients.get_or_init(Clients::default);
-        let from = Network::of(client.map(|client| client.ip()));
-        let now_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let headers = |left| RateLimitHeaders(rules.headers.then_some((rule.rate, left)));
-        match clients.take(rule, from.octets(), now_ms) {
-            Verdict::Served(left) => Ok(headers(left)),
-            Verdict::Refused(after_ms) => Err(Limited {
-                after: Duration::from_millis(after_ms),
+        let clients = self.clients.get_or_init(ClientTable::default);
+        let network = ClientNetwork::from_address(client.map(|client| client.ip()));
+        let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let headers = |remaining| RateLimitHeaders(rules.headers.then_some((rule.rate, remaining)));
+        match clients.take(rule, network.octets(), now_ms) {
+            RateDecision::Allowed(remaining) => Ok(headers(remaining)),
+            RateDecision::Rejected(after_ms) => Err(RateLimited {
+                retry_after: Duration::from_millis(after_ms),
                 headers: headers(0),
             }),
         }
@@ -158,28 +158,28 @@ impl RateLimiter {
 
     /// Returns the current limits, or `None` if they cannot be read. In that case the request
     /// cannot be served either.
-    fn ready(&self, keys: &Unsealed, node: &Node) -> Option<Arc<Rules>> {
+    fn current_limits(&self, keys: &Unsealed, node: &Node) -> Option<Arc<CompiledLimits>> {
         // Load these before reading the state, so that the next request sees any change in between.
         let epoch = self.epoch.load(Ordering::Acquire);
         let changed = self.changed.load(Ordering::Acquire);
-        if let Some(ready) = keys.rates.0.load_full()
-            && ready.epoch == epoch
-            && ready.revision >= changed
+        if let Some(compiled) = keys.rates.0.load_full()
+            && compiled.epoch == epoch
+            && compiled.revision >= changed
         {
-            return Some(ready);
+            return Some(compiled);
         }
         let state = StateView(node.view().ok()?);
         let view = View::new(&state, &keys.barrier);
-        match view.glance::<RateLimits>(&()) {
+        match view.peek_row::<RateLimits>(&()) {
             Ok(row) => {
                 let record = row.map(|row| row.value).unwrap_or_default();
-                let ready = Arc::new(Rules {
+                let compiled = Arc::new(CompiledLimits {
                     epoch,
                     revision: view.revision(),
                     rules: RateRules::new(&record),
                 });
-                keys.rates.0.store(Some(Arc::clone(&ready)));
-                Some(ready)
+                keys.rates.0.store(Some(Arc::clone(&compiled)));
+                Some(compiled)
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to read the rate limits");

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tenure_core::{
     barrier::{Barrier, BarrierError},
     cluster_version::ClusterVersion,
-    state::{Op, Reads, Store, StoreError, Stored, Txn},
+    state::{Op, Store, StoreError, StoredRecord, Txn, ViewReadSet},
 };
 use tenure_raft::{
     txn::{self, ReadSet, Record},
@@ -21,12 +21,12 @@ const _: () = assert!(ClusterVersion::CURRENT.get() == tenure_raft::limits::CLUS
 pub struct StateView(pub View);
 
 impl Store for StateView {
-    fn get(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
-        Ok(self.0.get(key).map_err(failed)?.map(stored))
+    fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
+        Ok(self.0.get(key).map_err(store_error)?.map(stored))
     }
 
     fn mod_revision(&self, key: &[u8]) -> Result<Option<u64>, StoreError> {
-        self.0.mod_revision(key).map_err(failed)
+        self.0.mod_revision(key).map_err(store_error)
     }
 
     fn scan(
@@ -34,8 +34,8 @@ impl Store for StateView {
         start: &[u8],
         end: &[u8],
         limit: usize,
-    ) -> Result<Vec<(Bytes, Stored)>, StoreError> {
-        let found = self.0.scan(start, end, limit).map_err(failed)?;
+    ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
+        let found = self.0.scan(start, end, limit).map_err(store_error)?;
         Ok(found
             .into_iter()
             .map(|(key, record)| (key, stored(record)))
@@ -51,17 +51,17 @@ impl Store for StateView {
     }
 }
 
-fn stored(record: Record) -> Stored {
-    Stored {
+fn stored(record: Record) -> StoredRecord {
+    StoredRecord {
         value: record.value,
         create_revision: record.create_revision,
         mod_revision: record.mod_revision,
     }
 }
 
-fn failed(error: ViewError) -> StoreError {
+fn store_error(error: ViewError) -> StoreError {
     match error {
-        ViewError::GenerationEnded => StoreError::Ended,
+        ViewError::GenerationReplaced => StoreError::Replaced,
         other => StoreError::Failed(Box::new(other)),
     }
 }
@@ -71,7 +71,7 @@ fn failed(error: ViewError) -> StoreError {
 /// # Errors
 /// Encrypting the events fails.
 pub fn transaction(
-    reads: Reads,
+    reads: ViewReadSet,
     mut planned: Txn,
     barrier: &Barrier,
 ) -> Result<txn::Txn, BarrierError> {

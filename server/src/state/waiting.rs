@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use crate::limits::{
-    ACTIVE_ANSWER_MS_MAX, ACTIVE_WAIT_MS_MAX, WAITING_BYTES_MAX, WAITING_CALLS_MAX,
+    ACTIVE_WAIT_MARGIN_MS_MAX, ACTIVE_WAIT_MS_MAX, WAITING_BYTES_MAX, WAITING_CALLS_MAX,
 };
 
 /// The first polling interval. Most leadership transfers finish by the second poll.
@@ -21,12 +21,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(160);
 
 /// Limits the number and total size of a node's waiting requests.
 #[derive(Debug)]
-pub struct Waiting {
+pub struct WaitLimiter {
     calls: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
 }
 
-impl Default for Waiting {
+impl Default for WaitLimiter {
     fn default() -> Self {
         Self {
             calls: Arc::new(Semaphore::new(WAITING_CALLS_MAX)),
@@ -35,7 +35,7 @@ impl Default for Waiting {
     }
 }
 
-impl Waiting {
+impl WaitLimiter {
     /// Prepares the wait for a request of this size. It takes no permits until it starts.
     pub(crate) fn active_node_wait(
         &self,
@@ -48,12 +48,12 @@ impl Waiting {
             leadership,
             deadline,
             bytes,
-            begun: None,
+            started: None,
             pause: PAUSE_MIN,
         }
     }
 
-    fn place(&self, bytes: usize) -> Option<[OwnedSemaphorePermit; 2]> {
+    fn try_acquire(&self, bytes: usize) -> Option<[OwnedSemaphorePermit; 2]> {
         let bytes = u32::try_from(bytes).ok()?;
         let call = Arc::clone(&self.calls).try_acquire_owned().ok()?;
         let bytes = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).ok()?;
@@ -63,12 +63,12 @@ impl Waiting {
 
 /// One request's wait for an active node.
 pub(crate) struct ActiveNodeWait<'a> {
-    waiting: &'a Waiting,
+    waiting: &'a WaitLimiter,
     leadership: watch::Receiver<Leadership>,
     deadline: Instant,
     bytes: usize,
     /// The end of the wait and its permits, once it has started.
-    begun: Option<(Instant, [OwnedSemaphorePermit; 2])>,
+    started: Option<(Instant, [OwnedSemaphorePermit; 2])>,
     pause: Duration,
 }
 
@@ -77,14 +77,14 @@ impl ActiveNodeWait<'_> {
     /// Returns false if the request has waited too long or too many are waiting.
     pub(crate) async fn wait(&mut self) -> bool {
         let now = Instant::now();
-        let until = match &self.begun {
+        let until = match &self.started {
             Some((until, _)) => *until,
             None => {
-                let Some(place) = self.waiting.place(self.bytes) else {
+                let Some(permits) = self.waiting.try_acquire(self.bytes) else {
                     return false;
                 };
                 let until = end_of_wait(now, self.deadline);
-                self.begun = Some((until, place));
+                self.started = Some((until, permits));
                 until
             }
         };
@@ -106,78 +106,89 @@ impl ActiveNodeWait<'_> {
 /// Returns when to stop waiting. This is shortly before the deadline, so that the client receives
 /// an error saying that nothing was applied, instead of an ambiguous timeout.
 fn end_of_wait(now: Instant, deadline: Instant) -> Instant {
-    let left = deadline.saturating_duration_since(now);
-    let answer = (left / 8).min(Duration::from_millis(ACTIVE_ANSWER_MS_MAX));
-    now + (left - answer).min(Duration::from_millis(ACTIVE_WAIT_MS_MAX))
+    let remaining = deadline.saturating_duration_since(now);
+    let margin = (remaining / 8).min(Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX));
+    now + (remaining - margin).min(Duration::from_millis(ACTIVE_WAIT_MS_MAX))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn active_node_wait(waiting: &Waiting, left: Duration, bytes: usize) -> ActiveNodeWait<'_> {
+    fn active_node_wait(
+        waiting: &WaitLimiter,
+        remaining: Duration,
+        bytes: usize,
+    ) -> ActiveNodeWait<'_> {
         let (_, leadership) = watch::channel(Leadership::default());
-        waiting.active_node_wait(leadership, Instant::now() + left, bytes)
+        waiting.active_node_wait(leadership, Instant::now() + remaining, bytes)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_wait_ends_before_the_deadline_and_at_its_own_bound() {
-        let waiting = Waiting::default();
-        for (left, most) in [(1_000, 1_000), (8_000, 8_000), (90_000, ACTIVE_WAIT_MS_MAX)] {
-            let begun = Instant::now();
-            let mut active_node = active_node_wait(&waiting, Duration::from_millis(left), 100);
+    async fn wait_ends_before_the_deadline_and_within_its_limit() {
+        let waiting = WaitLimiter::default();
+        for (remaining, max_wait) in [(1_000, 1_000), (8_000, 8_000), (90_000, ACTIVE_WAIT_MS_MAX)]
+        {
+            let started = Instant::now();
+            let mut active_node = active_node_wait(&waiting, Duration::from_millis(remaining), 100);
             while active_node.wait().await {}
-            let took = begun.elapsed();
-            let most = Duration::from_millis(most);
-            assert!(took <= most && took >= most * 3 / 4, "{left} ms: {took:?}");
-            assert!(took < Duration::from_millis(left), "{left} ms: {took:?}");
+            let took = started.elapsed();
+            let max_wait = Duration::from_millis(max_wait);
+            assert!(
+                took <= max_wait && took >= max_wait * 3 / 4,
+                "{remaining} ms: {took:?}"
+            );
+            assert!(
+                took < Duration::from_millis(remaining),
+                "{remaining} ms: {took:?}"
+            );
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_of_leadership_ends_the_pause() {
-        let waiting = Waiting::default();
+    async fn leadership_change_ends_the_pause() {
+        let waiting = WaitLimiter::default();
         let (leadership, changes) = watch::channel(Leadership::default());
         let deadline = Instant::now() + Duration::from_secs(9);
         let mut active_node = waiting.active_node_wait(changes, deadline, 0);
         while active_node.pause < PAUSE_MAX {
             assert!(active_node.wait().await);
         }
-        let begun = Instant::now();
-        let (goes_on, ()) = tokio::join!(active_node.wait(), async {
+        let started = Instant::now();
+        let (should_retry, ()) = tokio::join!(active_node.wait(), async {
             tokio::time::sleep(Duration::from_millis(3)).await;
             leadership.send_modify(|now| now.term += 1);
         });
         assert!(
-            goes_on && begun.elapsed() < PAUSE_MAX / 2,
+            should_retry && started.elapsed() < PAUSE_MAX / 2,
             "{:?}",
-            begun.elapsed()
+            started.elapsed()
         );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn those_who_wait_are_bounded_in_number_and_bytes() {
-        let waiting = Waiting::default();
-        let left = Duration::from_secs(9);
+    async fn waiters_are_limited_by_count_and_bytes() {
+        let waiting = WaitLimiter::default();
+        let remaining = Duration::from_secs(9);
         let mut all = Vec::new();
         for _ in 0..WAITING_CALLS_MAX {
-            let mut one = active_node_wait(&waiting, left, 1);
+            let mut one = active_node_wait(&waiting, remaining, 1);
             assert!(one.wait().await);
             all.push(one);
             tokio::time::advance(Duration::ZERO).await;
         }
         assert!(
-            !active_node_wait(&waiting, left, 1).wait().await,
+            !active_node_wait(&waiting, remaining, 1).wait().await,
             "the count limit must apply"
         );
         all.clear();
-        let mut large = active_node_wait(&waiting, left, WAITING_BYTES_MAX);
+        let mut large = active_node_wait(&waiting, remaining, WAITING_BYTES_MAX);
         assert!(large.wait().await);
         assert!(
-            !active_node_wait(&waiting, left, 1).wait().await,
+            !active_node_wait(&waiting, remaining, 1).wait().await,
             "the byte limit must apply"
         );
         drop(large);
-        assert!(active_node_wait(&waiting, left, 1).wait().await);
+        assert!(active_node_wait(&waiting, remaining, 1).wait().await);
     }
 }

@@ -9,15 +9,15 @@ mod named;
 use futures_util::{TryStreamExt, stream::BoxStream};
 use tenure_edge::{
     listen::{Deadline, RequestId},
-    telemetry::Shed,
+    telemetry::ShedReason,
 };
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Request, Status};
 
 use super::{
-    Leaderless, Outlet, Streams,
-    slots::{Owner, Slot},
+    QuorumWatch, StreamSender, Streams,
+    slots::{StreamOwner, StreamSlot},
 };
 use crate::{
     error::Error,
@@ -44,28 +44,28 @@ impl Streams {
         // Opening a stream is rate limited like any request, so that it cannot be used to guess
         // tokens.
         pipeline.admit(&request, &v1::KeepAliveRequest::default())?;
-        let context = Context::of(&request, CallOptions::default())?;
-        let owner = pipeline.recheck(&context, &(), Owner::new);
+        let context = Context::from_request(&request, CallOptions::default())?;
+        let owner = pipeline.recheck(&context, &(), StreamOwner::new);
         let owner = owner.await?;
         let metrics = Arc::clone(&pipeline.instance.metrics.edge);
         let slot = self.slots.keep_alive(&owner);
-        let slot = slot.inspect_err(|_| metrics.shed(Shed::Streams))?;
-        let (outlet, stream) = Outlet::new(request.extensions().get().cloned())?;
+        let slot = slot.inspect_err(|_| metrics.shed(ShedReason::Streams))?;
+        let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
         tokio::spawn(async move {
-            let ended = tokio::select! {
+            let result = tokio::select! {
                 biased;
                 () = slot.preempted() => {
-                    metrics.shed(Shed::Streams);
+                    metrics.shed(ShedReason::Streams);
                     Err(Error::too_many_streams().into())
                 }
-                ended = run(&streams, &pipeline, context, request, &outlet, &slot) => ended,
+                result = run(&streams, &pipeline, context, request, &sender, &slot) => result,
             };
             drop(slot);
             // A watch that closed earlier left the event cache in place, because this stream was
             // open.
-            streams.ended();
-            outlet.end(ended);
+            streams.on_stream_closed();
+            sender.finish(result);
         });
         Ok(stream)
     }
@@ -76,50 +76,50 @@ async fn run(
     pipeline: &Pipeline,
     context: Context,
     request: Request<Inbound>,
-    outlet: &Outlet<v1::KeepAliveResponse>,
-    slot: &Slot,
+    sender: &StreamSender<v1::KeepAliveResponse>,
+    slot: &StreamSlot,
 ) -> Result<(), Status> {
     let (metadata, mut extensions, mut inbound) = request.into_parts();
-    let mut leaderless = Leaderless(None);
+    let mut quorum_watch = QuorumWatch(None);
     let check = Duration::from_millis(STREAM_CHECK_MS);
     loop {
         let message = tokio::select! {
             biased;
             () = streams.stop.cancelled() => return Err(Error::stopping().into()),
-            () = outlet.messages.closed() => return Ok(()),
+            () = sender.messages.closed() => return Ok(()),
             message = inbound.try_next() => message,
             () = sleep(check) => {
                 pipeline.recheck_locally(&context, &(), |_, _| Ok(())).await?;
-                leaderless.check(&pipeline.state)?;
+                quorum_watch.check(&pipeline.state)?;
                 continue;
             }
         };
         // The client has closed its side of the stream, or disconnected.
-        let Some(mut message) = message.map_err(explained)? else {
+        let Some(mut message) = message.map_err(with_reason)? else {
             return Ok(());
         };
         // Each message is an ordinary request, with the stream's token and connection.
-        let by = Instant::now() + Duration::from_millis(KEEP_ALIVE_MESSAGE_MS_MAX);
-        extensions.insert(Deadline(by));
+        let deadline = Instant::now() + Duration::from_millis(KEEP_ALIVE_MESSAGE_MS_MAX);
+        extensions.insert(Deadline(deadline));
         extensions.insert(RequestId::next());
         let tokens = std::mem::take(&mut message.tokens);
-        let answer = if tokens.is_empty() {
+        let response = if tokens.is_empty() {
             let message: Box<dyn AnyCall> = Box::new(message);
             let request = Request::from_parts(metadata.clone(), extensions.clone(), message);
-            let done = pipeline.call(request, CallOptions::default()).await?;
-            done.into_inner().into_message()?
+            let reply = pipeline.call(request, CallOptions::default()).await?;
+            reply.into_inner().into_message()?
         } else {
             // Such messages may make no call as the stream's token, and leave no idle time for the
             // periodic check.
             pipeline
                 .recheck_locally(&context, &(), |_, _| Ok(()))
                 .await?;
-            leaderless.check(&pipeline.state)?;
+            quorum_watch.check(&pipeline.state)?;
             let caller = (&metadata, &extensions);
             named::renew(pipeline, caller, message.renewals, tokens).await?
         };
-        slot.renewed();
-        if !outlet.send(answer).await? {
+        slot.record_renewal();
+        if !sender.send(response).await? {
             return Ok(());
         }
     }
@@ -127,7 +127,7 @@ async fn run(
 
 /// Adds a reason to a decoding error from the gRPC library. Earlier messages have already been
 /// served.
-fn explained(status: Status) -> Status {
+fn with_reason(status: Status) -> Status {
     if !status.details().is_empty() {
         return status;
     }

@@ -2,8 +2,8 @@
 //! continues only while this node's state shows that its token is still valid and authorized, which
 //! the pipeline checks. The streams' memory is bounded, and is released when the last one closes.
 
+mod event_cache;
 mod keep_alive;
-mod shared;
 mod slots;
 mod watch;
 
@@ -20,8 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-pub use self::{keep_alive::KeepAliveStream, slots::Owner, watch::WatchStream};
-use self::{shared::Shared, slots::Slots};
+use self::{event_cache::EventCache, slots::StreamLimiter};
+pub use self::{keep_alive::KeepAliveStream, slots::StreamOwner, watch::WatchStream};
 use crate::{
     error::Error,
     limits::{STREAM_LEADERLESS_MS_MAX, STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},
@@ -31,8 +31,8 @@ use crate::{
 /// The state shared by all of a node's streams. Clones share it.
 #[derive(Clone, Default)]
 pub struct Streams {
-    slots: Slots,
-    shared: Arc<Shared>,
+    slots: StreamLimiter,
+    event_cache: Arc<EventCache>,
     stop: CancellationToken,
 }
 
@@ -43,29 +43,29 @@ impl Streams {
     }
 
     /// Called when a stream closes. Clears the event cache if it was the last one.
-    fn ended(&self) {
+    fn on_stream_closed(&self) {
         if self.slots.is_empty() {
-            self.shared.clear();
+            self.event_cache.clear();
         }
     }
 }
 
 /// The sending side of a response stream.
-struct Outlet<M> {
+struct StreamSender<M> {
     messages: Sender<Result<(M, Reservation), Status>>,
     /// A reserved queue slot, so that the final error can always be sent.
-    last: OwnedPermit<Result<(M, Reservation), Status>>,
+    final_permit: OwnedPermit<Result<(M, Reservation), Status>>,
     /// Queued messages count against the client's limit for unread responses.
     budget: ResponseBudget,
 }
 
-impl<M: prost::Message + 'static> Outlet<M> {
+impl<M: prost::Message + 'static> StreamSender<M> {
     fn new(
         budget: Option<ResponseBudget>,
     ) -> Result<(Self, BoxStream<'static, Result<M, Status>>), Error> {
         let budget = budget.ok_or_else(|| Error::internal("the request has no response budget"))?;
         let (messages, queue): (_, Receiver<_>) = channel(STREAM_QUEUE_MESSAGES + 1);
-        let last = messages
+        let final_permit = messages
             .clone()
             .try_reserve_owned()
             .map_err(|_| Error::internal("failed to reserve a slot in a new stream's queue"))?;
@@ -73,7 +73,7 @@ impl<M: prost::Message + 'static> Outlet<M> {
         Ok((
             Self {
                 messages,
-                last,
+                final_permit,
                 budget,
             },
             stream.boxed(),
@@ -82,7 +82,7 @@ impl<M: prost::Message + 'static> Outlet<M> {
 
     /// Queues a message, waiting for capacity. Returns false if the client has disconnected.
     async fn send(&self, message: M) -> Result<bool, Error> {
-        let wait = Duration::from_millis(STREAM_SEND_MS_MAX);
+        let send_timeout = Duration::from_millis(STREAM_SEND_MS_MAX);
         let reservation = self
             .budget
             .reserve(message.encoded_len())
@@ -94,24 +94,24 @@ impl<M: prost::Message + 'static> Outlet<M> {
                     ResponseBudget::EXHAUSTED,
                 )
             })?;
-        match timeout(wait, self.messages.send(Ok((message, reservation)))).await {
+        match timeout(send_timeout, self.messages.send(Ok((message, reservation)))).await {
             Ok(sent) => Ok(sent.is_ok()),
             Err(_) => Err(Error::slow_consumer()),
         }
     }
 
     /// Closes the stream with its final status.
-    fn end(self, why: Result<(), Status>) {
-        if let Err(status) = why {
-            self.last.send(Err(status));
+    fn finish(self, result: Result<(), Status>) {
+        if let Err(status) = result {
+            self.final_permit.send(Err(status));
         }
     }
 }
 
 /// Tracks how long this node has been without a quorum.
-struct Leaderless(Option<Instant>);
+struct QuorumWatch(Option<Instant>);
 
-impl Leaderless {
+impl QuorumWatch {
     fn check(&mut self, state: &State) -> Result<(), Error> {
         if state.node.quorum() == Quorum::Held {
             self.0 = None;
@@ -135,12 +135,12 @@ mod tests {
     async fn queued_messages_count_against_the_response_budget() {
         let budget = BodyBudget::default().responses(Default::default(), Arc::default());
         let _almost_full = budget.reserve(RESPONSE_BYTES_MAX / 4 - (1 << 20)).unwrap();
-        let (outlet, mut stream) = Outlet::new(Some(budget)).unwrap();
+        let (sender, mut stream) = StreamSender::new(Some(budget)).unwrap();
         let message = "x".repeat(1 << 20);
-        assert!(outlet.send(message.clone()).await.unwrap());
-        let error = outlet.send(message.clone()).await.unwrap_err();
+        assert!(sender.send(message.clone()).await.unwrap());
+        let error = sender.send(message.clone()).await.unwrap_err();
         assert_eq!(error.reason, "OVERLOADED");
         stream.next().await.unwrap().unwrap();
-        assert!(outlet.send(message).await.unwrap());
+        assert!(sender.send(message).await.unwrap());
     }
 }

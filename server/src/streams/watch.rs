@@ -8,29 +8,29 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::stream::BoxStream;
 use tenure_core::{
-    event::{TokenNotice, WatchLeases, Watched, WatchedTokens},
+    event::{TokenNotice, WatchFilter, WatchLeases, WatchedTokens},
     state::{Event, View},
     token::{Action, authorize},
     types::TokenId,
 };
-use tenure_edge::{listen::ResponseBudget, telemetry::Shed};
+use tenure_edge::{listen::ResponseBudget, telemetry::ShedReason};
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Status};
 use zeroize::Zeroizing;
 
 use super::{
-    Leaderless, Outlet, Streams,
-    shared::{Part, RevisionEvents},
-    slots::{Owner, Slot},
+    QuorumWatch, StreamSender, Streams,
+    event_cache::{EventPage, RevisionEvents},
+    slots::{StreamOwner, StreamSlot},
 };
 use crate::{
     error::Error,
     limits::{
         STREAM_CHECK_MS, WATCH_MESSAGE_BYTES, WATCH_PACE_MS, WATCH_PROGRESS_MS,
-        WATCH_TOKENS_ROUND_MS,
+        WATCH_TOKENS_RECHECK_MS,
     },
-    operations::{event_on_wire, watch_action},
+    operations::{event_to_proto, watch_action},
     pipeline::{AnyCall, CallOptions, CallParameters, Context, Pipeline, Scope},
     state::StateView,
 };
@@ -48,27 +48,33 @@ impl Streams {
         pipeline: &Arc<Pipeline>,
         request: Request<v1::WatchRequest>,
     ) -> Result<WatchStream, Status> {
-        let context = Arc::new(Context::of(&request, CallOptions::default())?);
-        let asked = request.get_ref().clone();
+        let context = Arc::new(Context::from_request(&request, CallOptions::default())?);
+        let watch_request = request.get_ref().clone();
         let budget = request.extensions().get().cloned();
         let call = request.map(|call| -> Box<dyn AnyCall> { Box::new(call) });
         let opened = pipeline.call(call, CallOptions::default()).await?;
         let opened: v1::WatchResponse = opened.into_inner().into_message()?;
-        let of_watch = Arc::clone(&context);
-        let followed = self.follow(pipeline, of_watch, asked.clone(), opened.revision, budget);
-        match followed.await {
+        let watch_context = Arc::clone(&context);
+        let started = self.start_watch(
+            pipeline,
+            watch_context,
+            watch_request.clone(),
+            opened.revision,
+            budget,
+        );
+        match started.await {
             Ok(stream) => Ok(stream),
             Err(error) => {
-                let refused = Status::from(error);
+                let status = Status::from(error);
                 // The request was already audited as successful, so record the failure too.
-                (pipeline.audit_end(&asked, &context, Err(refused.clone()))).await;
-                Err(refused)
+                (pipeline.audit_end(&watch_request, &context, Err(status.clone()))).await;
+                Err(status)
             }
         }
     }
 
     /// Starts an authorized watch, beginning after the revision `after`.
-    async fn follow(
+    async fn start_watch(
         &self,
         pipeline: &Arc<Pipeline>,
         context: Arc<Context>,
@@ -81,34 +87,35 @@ impl Streams {
         let tokens = Zeroizing::new(std::mem::take(&mut request.tokens));
         let tokens = tokens.iter().map(|token| TokenId::parse(token).ok());
         let tokens: Vec<Option<TokenId>> = tokens.collect();
-        let sent = CallParameters::new(&request, None);
+        let parameters = CallParameters::new(&request, None);
         let open = |scope: &Scope<'_>| {
             let permit = authorize(scope.context, scope.caller, action.clone())?;
-            if pipeline.audit.is_on() {
+            if pipeline.audit.is_enabled() {
                 // Needed for the audit record when the watch closes.
                 context.audit.set_caller(scope.caller);
-                (context.audit).judged(
+                (context.audit).set_authorization(
                     scope.context,
                     scope.caller,
                     Ok(permit.action().required_access()),
                 );
             }
             // Take the slot before looking up the tokens, because it limits that work.
-            let slot = self.slots.watch(&Owner::new(scope)?, tokens.len());
-            let slot = slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(Shed::Streams))?;
+            let slot = self.slots.watch(&StreamOwner::new(scope)?, tokens.len());
+            let slot =
+                slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
             let named = match action.names_tokens {
                 true => Some(WatchedTokens::open(scope.context, &action, &tokens)?),
                 false => None,
             };
-            Ok((Watched::open(&permit)?, named, slot))
+            Ok((WatchFilter::open(&permit)?, named, slot))
         };
-        let opened = pipeline.recheck(&context, &sent, open);
+        let opened = pipeline.recheck(&context, &parameters, open);
         // A stream that closed meanwhile saw this slot taken, and left the event cache in place.
-        let (watched, named, slot) = opened.await.inspect_err(|_| self.ended())?;
-        let (outlet, stream) = Outlet::new(budget)?;
+        let (watched, named, slot) = opened.await.inspect_err(|_| self.on_stream_closed())?;
+        let (sender, stream) = StreamSender::new(budget)?;
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
         tokio::spawn(async move {
-            let mut task = Task {
+            let mut task = WatchTask {
                 streams: &streams,
                 pipeline: &pipeline,
                 context,
@@ -116,44 +123,44 @@ impl Streams {
                 action,
                 watched,
                 named,
-                shown_to: after,
-                checked: Instant::now(),
-                leaderless: Leaderless(None),
+                delivered_to: after,
+                last_check: Instant::now(),
+                quorum_watch: QuorumWatch(None),
                 _slot: slot,
             };
-            let ended = task.run(&outlet).await.map_err(Status::from);
+            let result = task.run(&sender).await.map_err(Status::from);
             // Audit the close under the same request ID as the open.
-            (pipeline.audit_end(&task.request, &task.context, ended.clone())).await;
+            (pipeline.audit_end(&task.request, &task.context, result.clone())).await;
             drop(task);
-            streams.ended();
-            outlet.end(ended);
+            streams.on_stream_closed();
+            sender.finish(result);
         });
         Ok(stream)
     }
 }
 
-struct Task<'a> {
+struct WatchTask<'a> {
     streams: &'a Streams,
     pipeline: &'a Pipeline,
     context: Arc<Context>,
     /// The request that opened the watch.
     request: v1::WatchRequest,
     action: WatchLeases,
-    watched: Watched,
+    watched: WatchFilter,
     /// The named tokens whose leases are watched instead, if any.
     named: Option<WatchedTokens>,
     /// All events up to this revision have been delivered.
-    shown_to: u64,
+    delivered_to: u64,
     /// When the caller was last authorized.
-    checked: Instant,
-    leaderless: Leaderless,
-    _slot: Slot,
+    last_check: Instant,
+    quorum_watch: QuorumWatch,
+    _slot: StreamSlot,
 }
 
-impl Task<'_> {
-    async fn run(&mut self, outlet: &Outlet<v1::WatchResponse>) -> Result<(), Error> {
+impl WatchTask<'_> {
+    async fn run(&mut self, sender: &StreamSender<v1::WatchResponse>) -> Result<(), Error> {
         let mut applied = self.pipeline.state.node.watch_applied()?;
-        if !outlet.send(self.progress()).await? {
+        if !sender.send(self.progress()).await? {
             return Ok(());
         }
         let mut sent_at = Instant::now();
@@ -161,46 +168,46 @@ impl Task<'_> {
             if self.streams.stop.is_cancelled() {
                 return Err(Error::stopping());
             }
-            if outlet.messages.is_closed() {
+            if sender.messages.is_closed() {
                 return Ok(());
             }
             applied.borrow_and_update();
-            let before = self.shown_to;
-            let mut sent = None;
+            let before = self.delivered_to;
+            let mut last_sent = None;
             for message in self.next().await? {
                 // A slow reader must not receive events that it is no longer authorized to see.
-                if self.checked.elapsed() > Duration::from_millis(STREAM_CHECK_MS) {
+                if self.last_check.elapsed() > Duration::from_millis(STREAM_CHECK_MS) {
                     // Named tokens may have become invalid too, so rebuild the remaining messages.
-                    if let Some(sent) = sent.filter(|_| self.named.is_some()) {
-                        self.shown_to = sent;
+                    if let Some(last_sent) = last_sent.filter(|_| self.named.is_some()) {
+                        self.delivered_to = last_sent;
                         break;
                     }
                     if self.streams.stop.is_cancelled() {
                         return Err(Error::stopping());
                     }
-                    self.checked = Instant::now();
+                    self.last_check = Instant::now();
                     self.check().await?;
                 }
-                sent = Some(message.revision);
-                if !outlet.send(message).await? {
+                last_sent = Some(message.revision);
+                if !sender.send(message).await? {
                     return Ok(());
                 }
                 sent_at = Instant::now();
             }
-            self.leaderless.check(&self.pipeline.state)?;
+            self.quorum_watch.check(&self.pipeline.state)?;
             if sent_at.elapsed() >= Duration::from_millis(WATCH_PROGRESS_MS) {
-                if !outlet.send(self.progress()).await? {
+                if !sender.send(self.progress()).await? {
                     return Ok(());
                 }
                 sent_at = Instant::now();
             }
-            if self.shown_to > before {
+            if self.delivered_to > before {
                 sleep(Duration::from_millis(WATCH_PACE_MS)).await;
                 continue;
             }
             tokio::select! {
                 () = self.streams.stop.cancelled() => return Err(Error::stopping()),
-                () = outlet.messages.closed() => return Ok(()),
+                () = sender.messages.closed() => return Ok(()),
                 changed = applied.changed() => {
                     changed.map_err(|_| Error::stopping())?;
                     sleep(Duration::from_millis(WATCH_PACE_MS)).await;
@@ -214,105 +221,107 @@ impl Task<'_> {
     fn progress(&mut self) -> v1::WatchResponse {
         v1::WatchResponse {
             events: Vec::new(),
-            revision: self.shown_to,
+            revision: self.delivered_to,
             tokens: self.named.as_mut().map(notices).unwrap_or_default(),
         }
     }
 
     /// Checks that the caller is still authorized for the watch.
     async fn check(&self) -> Result<(), Error> {
-        let sent = CallParameters::new(&self.request, None);
+        let parameters = CallParameters::new(&self.request, None);
         let allow = |scope: &Scope<'_>, _| self.allow(scope);
         let pipeline = self.pipeline;
-        let checked = pipeline.recheck_locally(&self.context, &sent, allow);
-        checked.await
+        let result = pipeline.recheck_locally(&self.context, &parameters, allow);
+        result.await
     }
 
     fn allow(&self, scope: &Scope<'_>) -> Result<(), Error> {
         let permit = authorize(scope.context, scope.caller, self.action.clone())?;
-        Ok(self.watched.still_allowed(&permit)?)
+        Ok(self.watched.check_still_allowed(&permit)?)
     }
 
     /// Returns the next messages to send. Even without events, it authorizes the caller
     /// periodically.
     async fn next(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
-        let due = self.checked.elapsed() >= Duration::from_millis(STREAM_CHECK_MS);
-        if !due && let Some(to) = self.nothing_up_to()? {
-            self.shown_to = to;
+        let due = self.last_check.elapsed() >= Duration::from_millis(STREAM_CHECK_MS);
+        if !due && let Some(to) = self.skippable_up_to()? {
+            self.delivered_to = to;
             return Ok(Vec::new());
         }
-        self.checked = Instant::now();
-        self.look().await
+        self.last_check = Instant::now();
+        self.build_messages().await
     }
 
     /// Returns the revision up to which no event matches this watch, or `None` if one may match.
-    fn nothing_up_to(&self) -> Result<Option<u64>, Error> {
+    fn skippable_up_to(&self) -> Result<Option<u64>, Error> {
         let state = StateView(self.pipeline.state.node.view()?);
         // Fetch the keys after pinning, so that they include every key term in the pinned state.
         let keys = self.pipeline.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&state, &keys.barrier);
-        let part = self.streams.shared.after(&view, self.shown_to)?;
-        let Part::Events(told, to) = part else {
+        let page = self.streams.event_cache.after(&view, self.delivered_to)?;
+        let EventPage::Events(revisions, to) = page else {
             return Ok(None);
         };
-        let mut events = told.iter().flat_map(|told| told.events.iter());
+        let mut events = revisions
+            .iter()
+            .flat_map(|revisions| revisions.events.iter());
         let may_show = |event: &Event| match &self.named {
-            Some(named) => named.may_show(event),
-            None => self.watched.may_show(event),
+            Some(named) => named.may_match(event),
+            None => self.watched.may_match(event),
         };
         Ok((!events.any(may_show)).then_some(to))
     }
 
     /// Converts an event to its API form, with the lease's payload if the watch is for readable
     /// leases.
-    fn on_wire(
+    fn to_proto(
         &self,
         scope: &Scope<'_>,
         event: &Event,
         revision: u64,
     ) -> Result<v1::LeaseEvent, Error> {
-        let mut shown = event_on_wire(event, revision);
+        let mut message = event_to_proto(event, revision);
         if self.action.readable {
             let payload = self.watched.payload(scope.context, event)?;
-            shown.payload = payload.map(|payload| payload.expose().clone());
-            shown.owner_accessor.clear();
+            message.payload = payload.map(|payload| payload.expose().clone());
+            message.owner_accessor.clear();
         }
-        Ok(shown)
+        Ok(message)
     }
 
     /// Builds the next messages from one state, and authorizes them against that same state.
-    async fn look(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
-        let (after, shared) = (self.shown_to, &self.streams.shared);
-        let sent = CallParameters::new(&self.request, None);
+    async fn build_messages(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
+        let (after, event_cache) = (self.delivered_to, &self.streams.event_cache);
+        let parameters = CallParameters::new(&self.request, None);
         let pipeline = self.pipeline;
         let mut named = self.named.take();
-        let look = pipeline.recheck_locally(&self.context, &sent, |scope, is_confirmed| {
+        let result = pipeline.recheck_locally(&self.context, &parameters, |scope, is_confirmed| {
             self.allow(scope)?;
             if let Some(named) = &mut named {
                 named.begin(is_confirmed);
                 // Each check covers a share of the tokens, so that all are rechecked within the
                 // interval.
-                let turns = WATCH_TOKENS_ROUND_MS / STREAM_CHECK_MS;
-                let count = named.len().div_ceil(turns as usize);
-                named.look_at_next(scope.context, count)?;
+                let checks_per_round = WATCH_TOKENS_RECHECK_MS / STREAM_CHECK_MS;
+                let count = named.len().div_ceil(checks_per_round as usize);
+                named.recheck_next(scope.context, count)?;
             }
-            let (told, mut to) = match shared.after(scope.context.view, after)? {
-                Part::Events(told, to) => (told, to),
-                Part::Compacted { oldest } => return Err(Error::compacted(oldest)),
+            let (revisions, mut to) = match event_cache.after(scope.context.view, after)? {
+                EventPage::Events(revisions, to) => (revisions, to),
+                EventPage::Compacted { oldest } => return Err(Error::compacted(oldest)),
             };
-            let mut messages = Messages::default();
-            for RevisionEvents { revision, events } in told {
-                let mut shown = Vec::new();
+            let mut messages = MessageBatcher::default();
+            for RevisionEvents { revision, events } in revisions {
+                let mut visible = Vec::new();
                 for event in events.iter() {
-                    let is_shown = match &mut named {
-                        Some(named) => named.shows(scope.context, event)?,
-                        None => self.watched.shows(scope.context, event)?,
+                    let is_visible = match &mut named {
+                        Some(named) => named.matches(scope.context, event)?,
+                        None => self.watched.matches(scope.context, event)?,
                     };
-                    if is_shown {
-                        shown.push(self.on_wire(scope, event, revision)?);
+                    if is_visible {
+                        visible.push(self.to_proto(scope, event, revision)?);
                     }
                 }
-                messages.add(revision, shown);
+                messages.add(revision, visible);
                 // Payloads can be large, so stop after one full message. The next call continues
                 // from here.
                 if !messages.full.is_empty() {
@@ -320,7 +329,7 @@ impl Task<'_> {
                     break;
                 }
             }
-            let mut messages = messages.done(to);
+            let mut messages = messages.finish(to);
             let notices = named.as_mut().map(notices).unwrap_or_default();
             match messages.first_mut() {
                 _ if notices.is_empty() => {}
@@ -333,8 +342,8 @@ impl Task<'_> {
             }
             Ok((messages, to))
         });
-        let (messages, to) = look.await?;
-        self.shown_to = to;
+        let (messages, to) = result.await?;
+        self.delivered_to = to;
         self.named = named;
         Ok(messages)
     }
@@ -350,18 +359,18 @@ fn notices(named: &mut WatchedTokens) -> Vec<v1::WatchedToken> {
         }
         .to_owned(),
     };
-    named.notices().into_iter().map(notice).collect()
+    named.take_notices().into_iter().map(notice).collect()
 }
 
 /// Batches events into messages.
 #[derive(Default)]
-struct Messages {
+struct MessageBatcher {
     full: Vec<v1::WatchResponse>,
     open: v1::WatchResponse,
     bytes: usize,
 }
 
-impl Messages {
+impl MessageBatcher {
     fn add(&mut self, revision: u64, events: Vec<v1::LeaseEvent>) {
         if events.is_empty() {
             return;
@@ -378,7 +387,7 @@ impl Messages {
     }
 
     /// Returns the messages. The last one carries `to`, the last revision that was scanned.
-    fn done(mut self, to: u64) -> Vec<v1::WatchResponse> {
+    fn finish(mut self, to: u64) -> Vec<v1::WatchResponse> {
         if !self.open.events.is_empty() {
             self.full.push(self.open);
         }

@@ -25,7 +25,7 @@ struct KindLabels {
 pub struct ExpirationMetrics {
     lateness: Family<KindLabels, Histogram, fn() -> Histogram>,
     pending: Family<KindLabels, Gauge>,
-    set_aside: Gauge,
+    retry_queue_len: Gauge,
 }
 
 impl Default for ExpirationMetrics {
@@ -33,14 +33,14 @@ impl Default for ExpirationMetrics {
         Self {
             lateness: Family::new_with_constructor(|| Histogram::new(LATENESS_SECONDS)),
             pending: Family::default(),
-            set_aside: Gauge::default(),
+            retry_queue_len: Gauge::default(),
         }
     }
 }
 
 impl ExpirationMetrics {
     /// Records that this node deleted an expired record, `late` after its expiry time.
-    pub(crate) fn cleared(&self, kind: &DueKind, late: Duration) {
+    pub(crate) fn record_deletion(&self, kind: &DueKind, late: Duration) {
         let kind = match kind {
             DueKind::Token(_) => "token",
             DueKind::Lease(_) => "lease",
@@ -63,8 +63,9 @@ impl ExpirationMetrics {
     }
 
     /// Sets the number of items in the cleanup retry queue.
-    pub(crate) fn set_aside(&self, count: usize) {
-        self.set_aside.set(i64::try_from(count).unwrap_or(i64::MAX));
+    pub(crate) fn set_retry_queue_len(&self, count: usize) {
+        self.retry_queue_len
+            .set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     pub(super) fn register(&self, registry: &mut Registry) {
@@ -82,7 +83,7 @@ impl ExpirationMetrics {
         registry.register(
             "expiration_set_aside",
             "Expired or revoked items whose cleanup failed and will be retried",
-            self.set_aside.clone(),
+            self.retry_queue_len.clone(),
         );
     }
 }

@@ -56,7 +56,7 @@ impl NodeMetrics {
     }
 
     /// Counts a request that is forwarded to the active node.
-    pub(crate) fn forwarded(&self, method: &'static str) {
+    pub(crate) fn record_forwarded(&self, method: &'static str) {
         self.forwarded.get_or_create(&MethodLabels { method }).inc();
     }
 }

@@ -6,39 +6,41 @@ use tenure_tests::Scenario;
 use tenure_tests::moto::{AwsKey, Moto};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
-use super::{Agent, content_but};
-use crate::github::{self, GitHub};
+use super::{Agent, wait_for_new_content};
+use crate::github::{self, FakeGitHub};
 use crate::http_client::Http;
-use crate::kubernetes::{Api, token_of};
-use crate::{ensure, run, text, three};
+use crate::kubernetes::{FakeKubernetes, pod_token};
+use crate::{ensure, run, text, three_nodes};
 
 /// Creates an AppRole role, and writes its role ID and a secret ID to files.
-pub(super) async fn with_role(
+pub(super) async fn setup_approle(
     cluster: &ServerCluster,
-    folder: &std::path::Path,
+    dir: &std::path::Path,
     role: serde_json::Value,
 ) -> Outcome<Http> {
-    let mut http = Http::to(cluster, 0, cluster.root().expose()).await?;
+    let mut http = Http::connect(cluster, 0, cluster.root().expose()).await?;
     for (path, data) in [
         ("sys/auth/approle", json!({"type": "approle"})),
         ("auth/approle/role/app", role),
     ] {
-        http.ask("POST", path, &data.to_string())
+        http.request("POST", path, &data.to_string())
             .await?
             .must_be(204)?;
     }
-    let role_id = http.ask("GET", "auth/approle/role/app/role-id", "").await?;
+    let role_id = http
+        .request("GET", "auth/approle/role/app/role-id", "")
+        .await?;
     let role_id = role_id.must_be(200)?.text("/data/role_id")?;
-    std::fs::write(folder.join("role-id"), role_id).map_err(text)?;
-    write_secret_id(&mut http, folder).await?;
+    std::fs::write(dir.join("role-id"), role_id).map_err(text)?;
+    write_secret_id(&mut http, dir).await?;
     Ok(http)
 }
 
-async fn write_secret_id(http: &mut Http, folder: &std::path::Path) -> Outcome<()> {
+async fn write_secret_id(http: &mut Http, dir: &std::path::Path) -> Outcome<()> {
     let path = "auth/approle/role/app/secret-id";
-    let made = http.ask("POST", path, "{}").await?.must_be(200)?;
-    let secret_id = made.text("/data/secret_id")?;
-    std::fs::write(folder.join("secret-id"), format!("{secret_id}\n")).map_err(text)
+    let created = http.request("POST", path, "{}").await?.must_be(200)?;
+    let secret_id = created.text("/data/secret_id")?;
+    std::fs::write(dir.join("secret-id"), format!("{secret_id}\n")).map_err(text)
 }
 
 pub(super) const APPROLE: &str = r#"
@@ -58,75 +60,83 @@ auto_auth {
 "#;
 
 #[test]
-fn an_agent_stays_logged_in_whatever_happens() {
-    run("agent::auth::agent_stays_logged_in_across_failover_and_revocation", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let folder = scenario.dir();
-        let role = json!({"token_ttl": "6s", "token_policies": "default"});
-        with_role(&cluster, folder, role).await?;
-        let agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;
-        let sink = folder.join("token");
-        let token = content_but(&sink, "").await?;
-        for said in [
-            "sink.file: creating file sink",
-            "sink.file: file sink configured: path=token",
-            "auth.handler: starting auth handler",
-            "auth.handler: authenticating",
-            "sink.server: starting sink server",
-            "auth.handler: authentication successful, sending token to sinks",
-            "auth.handler: starting renewal process",
-            "sink.file: token written: path=token",
-            "auth.handler: renewed auth token",
-        ] {
-            agent.has_said(said, 1).await?;
-        }
-        ensure(folder.join("pidfile").exists(), || "no pid file".to_owned())?;
+fn agent_stays_logged_in_across_failover_and_revocation() {
+    run(
+        "agent::auth::agent_stays_logged_in_across",
+        async |scenario| {
+            let mut cluster = three_nodes(scenario).await?;
+            let dir = scenario.dir();
+            let role = json!({"token_ttl": "6s", "token_policies": "default"});
+            setup_approle(&cluster, dir, role).await?;
+            let agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;
+            let sink = dir.join("token");
+            let token = wait_for_new_content(&sink, "").await?;
+            for message in [
+                "sink.file: creating file sink",
+                "sink.file: file sink configured: path=token",
+                "auth.handler: starting auth handler",
+                "auth.handler: authenticating",
+                "sink.server: starting sink server",
+                "auth.handler: authentication successful, sending token to sinks",
+                "auth.handler: starting renewal process",
+                "sink.file: token written: path=token",
+                "auth.handler: renewed auth token",
+            ] {
+                agent.wait_for_log(message, 1).await?;
+            }
+            ensure(dir.join("pidfile").exists(), || "no pid file".to_owned())?;
 
-        // The token survives a failover through renewals, without a new login.
-        let active = cluster.wait_active().await?;
-        cluster.node_mut(active)?.kill();
-        agent.has_said("renewed auth token", 4).await?;
-        let now = std::fs::read_to_string(&sink).map_err(text)?;
-        ensure(now == token, || "the token was replaced after a failover".to_owned())?;
-        cluster.restart(active).await?;
+            // The token survives a failover through renewals, without a new login.
+            let active = cluster.wait_active().await?;
+            cluster.node_mut(active)?.kill();
+            agent.wait_for_log("renewed auth token", 4).await?;
+            let now = std::fs::read_to_string(&sink).map_err(text)?;
+            ensure(now == token, || {
+                "the token was replaced after a failover".to_owned()
+            })?;
+            cluster.restart(active).await?;
 
-        // If the token is revoked, the agent logs in again.
-        let root = cluster.client()?;
-        root.revoke_token(&Secret::new(token.as_str()))
-            .await
-            .map_err(text)?;
-        let another = content_but(&sink, &token).await?;
-        let found = root.lookup_token(&Secret::new(another)).await;
-        let found = found.map_err(text)?;
-        ensure(found.path == "auth/approle/login", || format!("{found:?}"))?;
-        agent.stop()?;
-        ensure(!folder.join("pidfile").exists(), || {
-            "the pid file was not removed".to_owned()
-        })
-    });
+            // If the token is revoked, the agent logs in again.
+            let root = cluster.client()?;
+            root.revoke_token(&Secret::new(token.as_str()))
+                .await
+                .map_err(text)?;
+            let another = wait_for_new_content(&sink, &token).await?;
+            let found = root.lookup_token(&Secret::new(another)).await;
+            let found = found.map_err(text)?;
+            ensure(found.path == "auth/approle/login", || format!("{found:?}"))?;
+            agent.stop()?;
+            ensure(!dir.join("pidfile").exists(), || {
+                "the pid file was not removed".to_owned()
+            })
+        },
+    );
 }
 
 /// As its token nears expiry, the agent reads the file again. Finding the same token must not make it loop ever faster.
 #[test]
-fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
-    run("agent::auth::token_file_is_polled_with_backoff_until_it_changes", async |scenario| {
-        let mut cluster = three(scenario).await?;
-        let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
+fn token_file_is_polled_with_backoff_until_it_changes() {
+    run("agent::auth::token_file_is_polled_with", async |scenario| {
+        let mut cluster = three_nodes(scenario).await?;
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let (file, sink) = (scenario.dir().join("own"), scenario.dir().join("token"));
-        let mut give = async |ttl: &str| {
-            let wish = json!({"ttl": ttl, "renewable": false, "policies": ["default"]}).to_string();
-            let made = http.ask("POST", "auth/token/create", &wish).await?;
-            let token = made.text("/auth/client_token")?;
+        let mut write_token = async |ttl: &str| {
+            let request_body =
+                json!({"ttl": ttl, "renewable": false, "policies": ["default"]}).to_string();
+            let created = http
+                .request("POST", "auth/token/create", &request_body)
+                .await?;
+            let token = created.text("/auth/client_token")?;
             std::fs::write(&file, &token).map_err(text)?;
             Ok::<_, String>(token)
         };
-        let first = give("8s").await?;
+        let first = write_token("8s").await?;
         let config = r#"auto_auth {
           method "token_file" { min_backoff = "1s" config = { token_file_path = "own" } }
           sink "file" { config = { path = "token" } }
         }"#;
         let agent = Agent::start(scenario, &cluster, "agent", config)?;
-        agent.has_said("error authenticating", 1).await?;
+        agent.wait_for_log("error authenticating", 1).await?;
         // Count lookups in the nodes' logs, because the agent's log suppresses repeats.
         let mut lookups = 0;
         for node in &mut cluster.nodes {
@@ -137,8 +147,8 @@ fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
         ensure(matches!(counts, (1..=20, 1)), || {
             format!("looked up and written {counts:?} times")
         })?;
-        let second = give("1h").await?;
-        ensure(content_but(&sink, &first).await? == second, || {
+        let second = write_token("1h").await?;
+        ensure(wait_for_new_content(&sink, &first).await? == second, || {
             "the sink has an unexpected token".into()
         })?;
         agent.stop()
@@ -146,7 +156,7 @@ fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
 }
 
 /// Runs an agent that logs in, writes its token and exits. Returns the token's source path.
-async fn made_at(
+async fn login_path(
     scenario: &Scenario,
     cluster: &ServerCluster,
     name: &str,
@@ -156,9 +166,9 @@ async fn made_at(
         "exit_after_auth = true\nauto_auth {{\n  {method}\n  sink \"file\" {{ config = {{ path = \"{name}-token\" }} }}\n}}"
     );
     let mut agent = Agent::start(scenario, cluster, name, &config)?;
-    let end = agent.wait_exit()?;
-    ensure(end.success(), || {
-        format!("{name}: {end}\n{}", agent.process().log_tail(20))
+    let exit = agent.wait_exit()?;
+    ensure(exit.success(), || {
+        format!("{name}: {exit}\n{}", agent.process().log_tail(20))
     })?;
     let token = std::fs::read_to_string(scenario.dir().join(format!("{name}-token")));
     let token = Secret::new(token.map_err(text)?);
@@ -169,10 +179,10 @@ async fn made_at(
 #[test]
 fn an_agent_logs_in_by_each_method() {
     run("agent::auth::each_method", async |scenario| {
-        let cluster = three(scenario).await?;
-        let folder = scenario.dir();
-        let api = Api::start(&cluster, scenario).await?;
-        let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
+        let cluster = three_nodes(scenario).await?;
+        let dir = scenario.dir();
+        let api = FakeKubernetes::start(&cluster, scenario).await?;
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let kubernetes = json!({
             "kubernetes_host": api.url(),
             "kubernetes_ca_cert": cluster.authority.pem(),
@@ -190,23 +200,23 @@ fn an_agent_logs_in_by_each_method() {
             ("auth/k8s/config", kubernetes),
             ("auth/k8s/role/shop", role),
         ] {
-            http.ask("POST", path, &data.to_string())
+            http.request("POST", path, &data.to_string())
                 .await?
                 .must_be(204)?;
         }
-        let hub = GitHub::start(&cluster, scenario, &["ann"]).await?;
+        let hub = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
         github::enable(&mut http, &hub.config(&cluster.authority)).await?;
         let own = http
-            .ask("POST", "auth/token/create", r#"{"ttl": "1h"}"#)
+            .request("POST", "auth/token/create", r#"{"ttl": "1h"}"#)
             .await?;
         let own = own.must_be(200)?.text("/auth/client_token")?;
         for (name, content) in [
             ("password", "pAssw0rd\n".to_owned()),
-            ("jwt", token_of("shop", "orders")),
+            ("jwt", pod_token("shop", "orders")),
             ("personal", "ghp_ann".to_owned()),
             ("own", own),
         ] {
-            std::fs::write(folder.join(name), content).map_err(text)?;
+            std::fs::write(dir.join(name), content).map_err(text)?;
         }
         for (name, method, path) in [
             (
@@ -230,56 +240,60 @@ fn an_agent_logs_in_by_each_method() {
                 "auth/token/create",
             ),
         ] {
-            let found = made_at(scenario, &cluster, name, method).await?;
-            ensure(found == path, || format!("{name}: the token was created at {found}"))?;
+            let found = login_path(scenario, &cluster, name, method).await?;
+            ensure(found == path, || {
+                format!("{name}: the token was created at {found}")
+            })?;
         }
-        ensure(!folder.join("password").exists(), || {
+        ensure(!dir.join("password").exists(), || {
             "the password is still there".to_owned()
         })?;
 
         // With `exit_on_err`, a failed login makes the agent exit with an error.
-        std::fs::write(folder.join("password"), "guessed").map_err(text)?;
+        std::fs::write(dir.join("password"), "guessed").map_err(text)?;
         let config = r#"auto_auth { method "userpass" { exit_on_err = true config = { username = "ann" password_file_path = "password" } } }"#;
         let mut agent = Agent::start(scenario, &cluster, "refused", config)?;
-        let end = agent.wait_exit()?;
+        let exit = agent.wait_exit()?;
         let log = agent.log()?;
         ensure(
-            end.code() == Some(1)
+            exit.code() == Some(1)
                 && log.contains("error authenticating")
                 && !log.contains("guessed"),
-            || format!("{end}\n{log}"),
+            || format!("{exit}\n{log}"),
         )
     });
 }
 
 #[test]
-fn an_agent_logs_in_by_keys_of_aws() {
-    run("agent::auth::agent_logs_in_with_aws_credentials", async |scenario| {
-        let moto = Moto::start(&scenario.logs())?;
-        let cluster = crate::one(scenario).await?;
-        let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
-        let client = json!({
-            "access_key": moto.admin.id,
-            "secret_key": moto.admin.secret,
-            "iam_endpoint": moto.url(),
-            "sts_endpoint": moto.url(),
-            "iam_server_id_header_value": "vault.example.com",
-        });
-        let role = json!({
-            "auth_type": "iam",
-            "bound_iam_principal_arn": ["arn:aws:iam::123456789012:user/admin", &moto.role],
-            "policies": "default",
-        });
-        for (path, data) in [
-            ("sys/auth/aws", json!({"type": "aws"})),
-            ("auth/aws/config/client", client),
-            ("auth/aws/role/app-role", role),
-        ] {
-            http.ask("POST", path, &data.to_string())
-                .await?
-                .must_be(204)?;
-        }
-        let config = r#"
+fn agent_logs_in_with_aws_credentials() {
+    run(
+        "agent::auth::agent_logs_in_with_aws_credentials",
+        async |scenario| {
+            let moto = Moto::start(&scenario.logs())?;
+            let cluster = crate::single_node(scenario).await?;
+            let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+            let client = json!({
+                "access_key": moto.admin.id,
+                "secret_key": moto.admin.secret,
+                "iam_endpoint": moto.url(),
+                "sts_endpoint": moto.url(),
+                "iam_server_id_header_value": "vault.example.com",
+            });
+            let role = json!({
+                "auth_type": "iam",
+                "bound_iam_principal_arn": ["arn:aws:iam::123456789012:user/admin", &moto.role],
+                "policies": "default",
+            });
+            for (path, data) in [
+                ("sys/auth/aws", json!({"type": "aws"})),
+                ("auth/aws/config/client", client),
+                ("auth/aws/role/app-role", role),
+            ] {
+                http.request("POST", path, &data.to_string())
+                    .await?
+                    .must_be(204)?;
+            }
+            let config = r#"
 auto_auth {
   enable_reauth_on_new_credentials = true
   method "aws" {
@@ -293,59 +307,60 @@ auto_auth {
   sink "file" { config = { path = "token" } }
 }
 "#;
-        let (keys, sink) = (
-            scenario.dir().join("credentials"),
-            scenario.dir().join("token"),
-        );
-        let give = |AwsKey { id, secret, token }: &AwsKey| {
-            let lines = format!(
-                "aws_access_key_id={id}\naws_secret_access_key={secret}\naws_session_token={token}"
+            let (keys, sink) = (
+                scenario.dir().join("credentials"),
+                scenario.dir().join("token"),
             );
-            // The agent polls this file, and an empty one would send it to the next credential source.
-            let staged = keys.with_extension("new");
-            std::fs::write(&staged, format!("[default]\n{lines}\n")).map_err(text)?;
-            std::fs::rename(&staged, &keys).map_err(text)
-        };
-        give(&moto.admin)?;
-        let agent = Agent::start_with(scenario, &cluster, "aws", config, |command| {
-            command.env("AWS_SHARED_CREDENTIALS_FILE", &keys);
-        })?;
-        let first = content_but(&sink, "").await?;
-        // New credentials trigger a new login long before the token expires.
-        give(&moto.assume_role()?)?;
-        let second = content_but(&sink, &first).await?;
-        let found = cluster.client()?.lookup_token(&Secret::new(second)).await;
-        let found = found.map_err(text)?;
-        ensure(found.path == "auth/aws/login", || format!("{found:?}"))?;
-        agent.stop()
-    });
+            let write_credentials = |AwsKey { id, secret, token }: &AwsKey| {
+                let lines = format!(
+                    "aws_access_key_id={id}\naws_secret_access_key={secret}\naws_session_token={token}"
+                );
+                // The agent polls this file, and an empty one would send it to the next credential source.
+                let staged = keys.with_extension("new");
+                std::fs::write(&staged, format!("[default]\n{lines}\n")).map_err(text)?;
+                std::fs::rename(&staged, &keys).map_err(text)
+            };
+            write_credentials(&moto.admin)?;
+            let agent = Agent::start_with(scenario, &cluster, "aws", config, |command| {
+                command.env("AWS_SHARED_CREDENTIALS_FILE", &keys);
+            })?;
+            let first = wait_for_new_content(&sink, "").await?;
+            // New credentials trigger a new login long before the token expires.
+            write_credentials(&moto.assume_role()?)?;
+            let second = wait_for_new_content(&sink, &first).await?;
+            let found = cluster.client()?.lookup_token(&Secret::new(second)).await;
+            let found = found.map_err(text)?;
+            ensure(found.path == "auth/aws/login", || format!("{found:?}"))?;
+            agent.stop()
+        },
+    );
 }
 
 #[test]
 fn a_wrapped_secret_id_is_enough_for_a_restart() {
     run("agent::auth::wrapped_secret_id", async |scenario| {
-        let cluster = three(scenario).await?;
-        let folder = scenario.dir();
+        let cluster = three_nodes(scenario).await?;
+        let dir = scenario.dir();
         let role =
             json!({"token_ttl": "10m", "token_policies": "default", "secret_id_num_uses": 1});
-        let mut http = with_role(&cluster, folder, role).await?;
+        let mut http = setup_approle(&cluster, dir, role).await?;
         let path = "auth/approle/role/app/secret-id";
         let root = cluster.root();
         let headers = format!(
             "x-vault-token: {}\r\nx-vault-wrap-ttl: 5m\r\n",
             root.expose()
         );
-        let made = http
+        let created = http
             .send("POST", &format!("/v1/{path}"), &headers, "{}")
             .await?;
-        let made = made.must_be(200)?;
-        let wrapping = made.text("/wrap_info/token")?;
+        let created = created.must_be(200)?;
+        let wrapping = created.text("/wrap_info/token")?;
         let config = |path: &str| {
             let more = format!("secret_id_response_wrapping_path = \"{path}\"\n");
             let key = "remove_secret_id_file_after_reading";
             APPROLE.replace(key, &format!("{more}{key}"))
         };
-        std::fs::write(folder.join("secret-id"), &wrapping).map_err(text)?;
+        std::fs::write(dir.join("secret-id"), &wrapping).map_err(text)?;
 
         // A wrapping token from an unexpected path is not unwrapped.
         let agent = Agent::start(
@@ -354,16 +369,18 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
             "deceived",
             &config("auth/approle/role/web/secret-id"),
         )?;
-        agent.has_said("it isn't opened", 1).await?;
+        agent.wait_for_log("it isn't opened", 1).await?;
         agent.stop()?;
 
         let agent = Agent::start(scenario, &cluster, "first", &config(path))?;
-        let token = content_but(&folder.join("token"), "").await?;
+        let token = wait_for_new_content(&dir.join("token"), "").await?;
         agent.stop()?;
         let agent = Agent::start(scenario, &cluster, "second", &config(path))?;
-        agent.has_said("the token of before still lives", 1).await?;
-        agent.has_said("renewed auth token", 1).await?;
-        let now = std::fs::read_to_string(folder.join("token")).map_err(text)?;
+        agent
+            .wait_for_log("the token of before still lives", 1)
+            .await?;
+        agent.wait_for_log("renewed auth token", 1).await?;
+        let now = std::fs::read_to_string(dir.join("token")).map_err(text)?;
         ensure(now == token, || "the token was replaced".to_owned())?;
         agent.stop()
     });

@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use tenure_agent::limits::REVIEW_BYTES_MAX;
 use tenure_client::Secret;
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, may_make_networks, tenure_binary, until,
+    Outcome, ServerCluster, WAIT_TIMEOUT, can_create_networks, tenure_binary, wait_until,
 };
 use tenure_tests::{Process, Scenario, ports};
 
-use super::content_but;
+use super::wait_for_new_content;
 use crate::http_client::Http;
-use crate::kubernetes::{Api, token_of};
-use crate::partition::say_skipped;
+use crate::kubernetes::{FakeKubernetes, pod_token};
+use crate::partition::report_skipped;
 use crate::{ensure, run, text};
 
 /// An AdmissionReview for a pod, as the API server sends it.
@@ -28,14 +28,14 @@ const AS_POD: &str =
     "mount --bind {dir}/home /home && mount --bind {dir}/run /var/run && exec \"$0\" \"$@\"";
 
 /// Builds a container's command, to run with `directory` as the pod's file system.
-fn command(folder: &Path, container: &Value, words: &Value) -> Outcome<Command> {
+fn command(directory: &Path, container: &Value, args: &Value) -> Outcome<Command> {
     let mut command = tenure_tests::command("unshare");
-    let script = AS_POD.replace("{dir}", &folder.display().to_string());
+    let script = AS_POD.replace("{dir}", &directory.display().to_string());
     command
         .args(["-m", "sh", "-c", &script])
         .arg(tenure_binary()?);
-    let words = words.as_array().ok_or("no arguments")?.iter();
-    command.args(words.filter_map(Value::as_str));
+    let args = args.as_array().ok_or("no arguments")?.iter();
+    command.args(args.filter_map(Value::as_str));
     command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     for variable in container["env"].as_array().ok_or("no environment")? {
         if let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str()) {
@@ -68,8 +68,8 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
     );
     command.env("AGENT_INJECT_CPU_LIMIT", "");
     let mut webhook = Process::spawn(command, &scenario.logs(), "webhook").map_err(text)?;
-    let mut http = until("the webhook listens", SOON, async || {
-        Http::at(cluster, address, "").await
+    let mut http = wait_until("the webhook listens", WAIT_TIMEOUT, async || {
+        Http::connect_to(cluster, address, "").await
     })
     .await?;
     let ready = http.send("GET", "/health/ready", "", "").await?;
@@ -89,22 +89,22 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
         pod["metadata"]["annotations"][format!("vault.hashicorp.com/{name}")] = value.into();
     }
     let json = "content-type: application/json\r\n";
-    let answer = http
+    let response = http
         .send("POST", "/mutate", json, &review.to_string())
         .await?;
-    let answer = answer.must_be(200)?;
+    let response = response.must_be(200)?;
     let patch = STANDARD
-        .decode(answer.text("/response/patch")?)
+        .decode(response.text("/response/patch")?)
         .map_err(text)?;
     let patch: json_patch::Patch = serde_json::from_slice(&patch).map_err(text)?;
     let mut pod = review["request"]["object"].take();
     json_patch::patch(&mut pod, &patch).map_err(text)?;
     let too_large = " ".repeat(REVIEW_BYTES_MAX + 1);
-    let answer = http.send("POST", "/mutate", json, &too_large).await?;
-    answer.must_be(413)?;
+    let response = http.send("POST", "/mutate", json, &too_large).await?;
+    response.must_be(413)?;
     webhook.terminate();
-    let end = webhook.wait_exit(SOON)?;
-    ensure(end.success(), || format!("the webhook exited with {end}"))?;
+    let exit = webhook.wait_exit(WAIT_TIMEOUT)?;
+    ensure(exit.success(), || format!("the webhook exited with {exit}"))?;
     Ok(pod)
 }
 
@@ -112,13 +112,13 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
 #[test]
 fn pods_find_their_secrets_as_files() {
     let name = "agent::inject::pods_find_their_secrets";
-    if !may_make_networks() {
-        return say_skipped(name, "private mount namespaces need root");
+    if !can_create_networks() {
+        return report_skipped(name, "private mount namespaces need root");
     }
     run(name, async |scenario| {
-        let cluster = crate::one(scenario).await?;
-        let api = Api::start(&cluster, scenario).await?;
-        let mut admin = Http::to(&cluster, 0, cluster.root().expose()).await?;
+        let cluster = crate::single_node(scenario).await?;
+        let api = FakeKubernetes::start(&cluster, scenario).await?;
+        let mut admin = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let config = json!({
             "kubernetes_host": api.url(), "kubernetes_ca_cert": cluster.authority.pem(), "token_reviewer_jwt": "reviewer-1",
         });
@@ -135,56 +135,57 @@ fn pods_find_their_secrets_as_files() {
             ("sys/policies/acl/orders", policy),
         ] {
             admin
-                .ask("POST", path, &body.to_string())
+                .request("POST", path, &body.to_string())
                 .await?
                 .must_be(204)?;
         }
 
         let pod = injected(scenario, &cluster).await?;
-        let folder = scenario.dir().join("pod");
-        let account = folder.join("run/secrets/kubernetes.io/serviceaccount");
-        for folder in [
+        let directory = scenario.dir().join("pod");
+        let account = directory.join("run/secrets/kubernetes.io/serviceaccount");
+        for directory in [
             &account,
-            &folder.join("home/vault"),
-            &folder.join("home/secrets"),
+            &directory.join("home/vault"),
+            &directory.join("home/secrets"),
         ] {
-            std::fs::create_dir_all(folder).map_err(text)?;
+            std::fs::create_dir_all(directory).map_err(text)?;
         }
-        std::fs::write(account.join("token"), token_of("shop", "orders")).map_err(text)?;
+        std::fs::write(account.join("token"), pod_token("shop", "orders")).map_err(text)?;
 
         let first = container(&pod, "initContainers", "vault-agent-init")?;
-        let command_of = |container: &Value| command(&folder, container, &container["args"]);
+        let container_command =
+            |container: &Value| command(&directory, container, &container["args"]);
         let mut agent =
-            Process::spawn(command_of(first)?, &scenario.logs(), "init").map_err(text)?;
-        let end = agent.wait_exit(SOON)?;
-        ensure(end.success(), || format!("{end}: {}", agent.log_tail(20)))?;
+            Process::spawn(container_command(first)?, &scenario.logs(), "init").map_err(text)?;
+        let exit = agent.wait_exit(WAIT_TIMEOUT)?;
+        ensure(exit.success(), || format!("{exit}: {}", agent.log_tail(20)))?;
         let (file, token) = (
-            folder.join("home/secrets/db"),
-            folder.join("home/secrets/token"),
+            directory.join("home/secrets/db"),
+            directory.join("home/secrets/token"),
         );
         let written = std::fs::read_to_string(&file).map_err(text)?;
         ensure(written == "password: s3cr3t\n", || written.clone())?;
 
         // The sidecar logs in again, and its token is revoked when the pod stops.
-        let of_init = std::fs::read_to_string(&token).map_err(text)?;
+        let init_token = std::fs::read_to_string(&token).map_err(text)?;
         std::fs::remove_file(&file).map_err(text)?;
         let second = container(&pod, "containers", "vault-agent")?;
-        let mut agent =
-            Process::spawn(command_of(second)?, &scenario.logs(), "sidecar").map_err(text)?;
-        content_but(&file, "").await?;
-        let token = Secret::new(content_but(&token, &of_init).await?);
+        let mut agent = Process::spawn(container_command(second)?, &scenario.logs(), "sidecar")
+            .map_err(text)?;
+        wait_for_new_content(&file, "").await?;
+        let token = Secret::new(wait_for_new_content(&token, &init_token).await?);
         let root = cluster.client()?;
         root.lookup_token(&token).await.map_err(text)?;
         let mut hook = second["lifecycle"]["preStop"]["exec"]["command"].clone();
         let program = hook.as_array_mut().ok_or("no hook")?.remove(0);
         ensure(program == "/usr/local/bin/tenure", || program.to_string())?;
-        let done = command(&folder, second, &hook)?.output().map_err(text)?;
+        let done = command(&directory, second, &hook)?.output().map_err(text)?;
         ensure(done.status.success(), || format!("{done:?}"))?;
         ensure(root.lookup_token(&token).await.is_err(), || {
             "the token is still valid".into()
         })?;
         agent.terminate();
-        let end = agent.wait_exit(SOON)?;
-        ensure(end.success(), || format!("{end}: {}", agent.log_tail(20)))
+        let exit = agent.wait_exit(WAIT_TIMEOUT)?;
+        ensure(exit.success(), || format!("{exit}: {}", agent.log_tail(20)))
     });
 }

@@ -13,7 +13,9 @@ use std::process::{Command, ExitStatus};
 
 use tenure_tests::Process;
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, tenure_binary, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, WAIT_TIMEOUT, tenure_binary, wait_until,
+};
 
 use crate::{ensure, text};
 
@@ -39,7 +41,7 @@ impl Agent {
         cluster: &ServerCluster,
         name: &str,
         config: &str,
-        more: impl FnOnce(&mut Command),
+        customize: impl FnOnce(&mut Command),
     ) -> Outcome<Self> {
         let path = scenario.dir().join(format!("{name}.hcl"));
         let stanza = cluster_stanza(cluster, scenario.dir())?;
@@ -50,7 +52,7 @@ impl Agent {
             .arg(format!("-config={}", path.display()))
             .arg("-log-level=debug")
             .current_dir(scenario.dir());
-        more(&mut command);
+        customize(&mut command);
         let process = Process::spawn(command, &scenario.logs(), name).map_err(text)?;
         Ok(Self { process })
     }
@@ -66,45 +68,52 @@ impl Agent {
     }
 
     /// Waits until the log contains `message` at least `times` times.
-    pub async fn has_said(&self, said: &str, times: usize) -> Outcome<()> {
-        until(&format!("the agent logs {said:?}"), SOON, async || {
-            let log = self.log()?;
-            ensure(log.matches(said).count() >= times, || log)
-        })
+    pub async fn wait_for_log(&self, message: &str, times: usize) -> Outcome<()> {
+        wait_until(
+            &format!("the agent logs {message:?}"),
+            WAIT_TIMEOUT,
+            async || {
+                let log = self.log()?;
+                ensure(log.matches(message).count() >= times, || log)
+            },
+        )
         .await
     }
 
     /// Waits for the agent to exit.
     pub fn wait_exit(&mut self) -> Outcome<ExitStatus> {
-        self.process.wait_exit(SOON)
+        self.process.wait_exit(WAIT_TIMEOUT)
     }
 
     /// Sends SIGTERM and checks that the agent exits cleanly.
     pub fn stop(mut self) -> Outcome<()> {
         self.process.terminate();
-        let end = self.process.wait_exit(SOON)?;
-        ensure(end.success(), || {
-            format!("the agent exited with {end}\n{}", self.process.log_tail(20))
+        let exit = self.process.wait_exit(WAIT_TIMEOUT)?;
+        ensure(exit.success(), || {
+            format!(
+                "the agent exited with {exit}\n{}",
+                self.process.log_tail(20)
+            )
         })
     }
 }
 
 /// Returns the `vault` stanza for a cluster, and writes its CA certificate to `directory`.
-pub fn cluster_stanza(cluster: &ServerCluster, folder: &Path) -> Outcome<String> {
-    let authority = folder.join("agent-ca.pem");
-    std::fs::write(&authority, cluster.authority.pem()).map_err(text)?;
+pub fn cluster_stanza(cluster: &ServerCluster, directory: &Path) -> Outcome<String> {
+    let ca_path = directory.join("agent-ca.pem");
+    std::fs::write(&ca_path, cluster.authority.pem()).map_err(text)?;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
-    let (addresses, authority) = (addresses.join(","), authority.display());
+    let (addresses, ca_path) = (addresses.join(","), ca_path.display());
     Ok(format!(
-        "vault {{\n  address = \"{addresses}\"\n  ca_cert = \"{authority}\"\n}}\n"
+        "vault {{\n  address = \"{addresses}\"\n  ca_cert = \"{ca_path}\"\n}}\n"
     ))
 }
 
 /// Waits until a file is non-empty and differs from `old`, and returns its contents.
-pub async fn content_but(path: &Path, old: &str) -> Outcome<String> {
-    until(
+pub async fn wait_for_new_content(path: &Path, old: &str) -> Outcome<String> {
+    wait_until(
         &format!("{} is written", path.display()),
-        SOON,
+        WAIT_TIMEOUT,
         async || {
             let found = std::fs::read_to_string(path).map_err(text)?;
             match found.is_empty() || found == old {

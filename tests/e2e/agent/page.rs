@@ -4,39 +4,41 @@ use std::path::Path;
 use std::process::Command;
 
 use tenure_tests::postgres::{self, Postgres};
-use tenure_tests::server_cluster::{Outcome, SOON, tenure_binary, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario, ports};
 
-use super::content_but;
-use crate::partition::say_skipped;
+use super::wait_for_new_content;
+use crate::partition::report_skipped;
 use crate::{ensure, run, text};
 
 const PAGE: &str = include_str!("../../../docs/agent.md");
 /// Long-running commands, which a reader would start in their own terminals.
-const GO_ON: [&str; 2] = ["tenure server ", "tenure agent "];
+const BACKGROUND_COMMANDS: [&str; 2] = ["tenure server ", "tenure agent "];
 
 /// Returns a shell command that runs in `directory`, with `tenure` on its `PATH`.
-fn shell(folder: &Path, script: &str) -> Outcome<Command> {
+fn shell(directory: &Path, script: &str) -> Outcome<Command> {
     let program = tenure_binary()?;
-    let programs = program.parent().ok_or("the binary has no parent directory")?;
+    let programs = program
+        .parent()
+        .ok_or("the binary has no parent directory")?;
     let mut command = tenure_tests::command("bash");
-    command.args(["-euc", script]).current_dir(folder);
+    command.args(["-euc", script]).current_dir(directory);
     let path = format!("{}:/usr/bin:/bin", programs.display());
-    command.env("PATH", path).env("HOME", folder);
+    command.env("PATH", path).env("HOME", directory);
     Ok(command)
 }
 
-fn admits(postgres: &Postgres, file: &str) -> Outcome<bool> {
+fn can_log_in(postgres: &Postgres, file: &str) -> Outcome<bool> {
     let value = |name: &str| {
         let mut lines = file.lines();
         let found = lines.find_map(|line| line.strip_prefix(name));
         found.ok_or_else(|| format!("no {name} in {file}"))
     };
-    Ok(postgres.admits(value("PGUSER=")?, value("PGPASSWORD=")?))
+    Ok(postgres.can_log_in(value("PGUSER=")?, value("PGPASSWORD=")?))
 }
 
 async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
-    let folder = scenario.dir();
+    let directory = scenario.dir();
     let server = ports::free_address();
     let database = postgres.address;
     let page = tenure_tests::redirect(
@@ -54,54 +56,59 @@ async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
             ),
         ],
     )?;
-    let file = folder.join("database.env");
+    let file = directory.join("database.env");
     let (mut processes, mut old) = (Vec::new(), String::new());
     let blocks: Vec<_> = page.split("```sh\n").skip(1).collect();
     ensure(blocks.len() > 7, || "the page has no blocks".into())?;
     for block in blocks {
         let script = block.split("```").next().unwrap_or_default();
-        if GO_ON.iter().any(|start| script.starts_with(start)) {
+        if BACKGROUND_COMMANDS
+            .iter()
+            .any(|start| script.starts_with(start))
+        {
             let name = format!("terminal-{}", processes.len());
-            let command = shell(folder, &format!("exec {script}"))?;
+            let command = shell(directory, &format!("exec {script}"))?;
             processes.push(Process::spawn(command, &scenario.logs(), &name).map_err(text)?);
             match processes.len() {
-                1 => until("the server has a root token", SOON, async || {
-                    std::fs::metadata(folder.join(".tenure-token")).map_err(text)
+                1 => wait_until("the server has a root token", WAIT_TIMEOUT, async || {
+                    std::fs::metadata(directory.join(".tenure-token")).map_err(text)
                 })
                 .await
                 .map(drop)?,
-                _ => old = content_but(&file, "").await?,
+                _ => old = wait_for_new_content(&file, "").await?,
             }
             continue;
         }
-        let done = shell(folder, script)?.output().map_err(text)?;
+        let done = shell(directory, script)?.output().map_err(text)?;
         ensure(done.status.success(), || format!("{script}\n{done:?}"))?;
     }
     // The last block revokes the database user.
-    let new = content_but(&file, &old).await?;
-    ensure(admits(postgres, &new)?, || {
+    let new = wait_for_new_content(&file, &old).await?;
+    ensure(can_log_in(postgres, &new)?, || {
         "the new user can't log in".into()
     })?;
-    until("the old user is rejected", SOON, async || {
-        ensure(!admits(postgres, &old)?, || "it can log in".into())
+    wait_until("the old user is rejected", WAIT_TIMEOUT, async || {
+        ensure(!can_log_in(postgres, &old)?, || "it can log in".into())
     })
     .await?;
-    ensure(!folder.join("secret-id").exists(), || {
+    ensure(!directory.join("secret-id").exists(), || {
         "the secret id is still there".into()
     })?;
     for process in processes.iter_mut().rev() {
         process.terminate();
-        let end = process.wait_exit(SOON)?;
-        ensure(end.success(), || format!("{end}: {}", process.log_tail(20)))?;
+        let exit = process.wait_exit(WAIT_TIMEOUT)?;
+        ensure(exit.success(), || {
+            format!("{exit}: {}", process.log_tail(20))
+        })?;
     }
     Ok(())
 }
 
 #[test]
-fn the_ten_minutes_work() {
+fn agent_quick_start_works() {
     let name = "agent::page::agent_quick_start_works";
     if postgres::programs().is_none() {
-        return say_skipped(name, "PostgreSQL isn't installed");
+        return report_skipped(name, "PostgreSQL isn't installed");
     }
     run(name, async |scenario| {
         let postgres = Postgres::start(&scenario.logs())?;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use tenure_client::{Client, Secret, Watch, proto::WatchRequest};
 use tenure_tests::scale;
-use tenure_tests::server_cluster::{Outcome, until};
+use tenure_tests::server_cluster::{Outcome, wait_until};
 
-use super::cache::{Bench, from};
+use super::cache::{AgentFixture, expect_cache};
 use crate::{ensure, run, text};
 
 /// Number of concurrent services.
@@ -15,13 +15,21 @@ const SERVICES: usize = 20;
 
 /// Requests `count` leases with this TTL and returns their IDs. Each response must be a cache hit
 /// or miss, as `cache` specifies.
-async fn leases(bench: &Bench, count: usize, ttl: Duration, cache: &str) -> Outcome<Vec<String>> {
-    let wish = &format!(r#"{{"ttl":{}}}"#, ttl.as_secs());
+async fn leases(
+    fixture: &AgentFixture,
+    count: usize,
+    ttl: Duration,
+    cache: &str,
+) -> Outcome<Vec<String>> {
+    let request_body = &format!(r#"{{"ttl":{}}}"#, ttl.as_secs());
     let services = (0..SERVICES.min(count)).map(|first| async move {
-        let (mut http, mut ids) = (bench.http("").await?, Vec::new());
+        let (mut http, mut ids) = (fixture.http("").await?, Vec::new());
         for number in (first..count).step_by(SERVICES) {
             let path = format!("sys/leases/grant/app/{number}");
-            ids.push(from(cache, http.ask("POST", &path, wish).await?)?["lease_id"].to_string());
+            ids.push(
+                expect_cache(cache, http.request("POST", &path, request_body).await?)?["lease_id"]
+                    .to_string(),
+            );
         }
         Ok::<_, String>(ids)
     });
@@ -29,54 +37,62 @@ async fn leases(bench: &Bench, count: usize, ttl: Duration, cache: &str) -> Outc
 }
 
 /// Waits for longer than `ttl`, then checks that the cluster still has `count` leases.
-async fn outlive(bench: &Bench, count: usize, ttl: Duration) -> Outcome<()> {
+async fn check_leases_outlive_ttl(
+    fixture: &AgentFixture,
+    count: usize,
+    ttl: Duration,
+) -> Outcome<()> {
     // A fixed sleep is needed, because the test is about time passing.
     tokio::time::sleep(ttl * 3 / 2).await;
-    let living = bench
+    let valid = fixture
         .cluster
         .client()?
         .count_leases("app")
         .await
         .map_err(text)?;
-    ensure(living == count as u64, || {
-        format!("{living} of {count} leases are valid")
+    ensure(valid == count as u64, || {
+        format!("{valid} of {count} leases are valid")
     })
 }
 
 /// `make agent-full` runs this with 10,000 leases.
 #[test]
-fn leases_live_through_the_death_of_the_active_node() {
-    run("agent::renewal::leases_survive_failover", async |scenario| {
-        let (count, ttl) = match scale() {
-            1 => (500, Duration::from_secs(24)),
-            _ => (10_000, Duration::from_secs(60)),
-        };
-        let mut bench = Bench::new(scenario).await?;
-        let began = Instant::now();
-        let before = leases(&bench, count, ttl, "miss").await?;
-        scenario.say(format!(
-            "granted {count} leases in {:?}",
-            began.elapsed()
-        ));
-        // Each lease is renewed once at the start. The active node is killed when the second round begins.
-        until("the second round of renewals has started", ttl, async || {
-            ensure(
-                bench.agent.log()?.matches("secret renewed").count() > count,
-                || "not yet".into(),
+fn leases_survive_failover() {
+    run(
+        "agent::renewal::leases_survive_failover",
+        async |scenario| {
+            let (count, ttl) = match scale() {
+                1 => (500, Duration::from_secs(24)),
+                _ => (10_000, Duration::from_secs(60)),
+            };
+            let mut fixture = AgentFixture::new(scenario).await?;
+            let started = Instant::now();
+            let before = leases(&fixture, count, ttl, "miss").await?;
+            scenario.log(format!("granted {count} leases in {:?}", started.elapsed()));
+            // Each lease is renewed once at the start. The active node is killed when the second round begins.
+            wait_until(
+                "the second round of renewals has started",
+                ttl,
+                async || {
+                    ensure(
+                        fixture.agent.log()?.matches("secret renewed").count() > count,
+                        || "not yet".into(),
+                    )
+                },
             )
-        })
-        .await?;
-        let active = bench.cluster.wait_active().await?;
-        bench.cluster.node_mut(active)?.kill();
-        outlive(&bench, count, ttl).await?;
-        let after = leases(&bench, count, ttl, "hit").await?;
-        scenario.say(format!(
-            "all {count} have outlived the active node and their TTL"
-        ));
-        ensure(before == after, || {
-            "the agent returned different leases".into()
-        })
-    });
+            .await?;
+            let active = fixture.cluster.wait_active().await?;
+            fixture.cluster.node_mut(active)?.kill();
+            check_leases_outlive_ttl(&fixture, count, ttl).await?;
+            let after = leases(&fixture, count, ttl, "hit").await?;
+            scenario.log(format!(
+                "all {count} have outlived the active node and their TTL"
+            ));
+            ensure(before == after, || {
+                "the agent returned different leases".into()
+            })
+        },
+    );
 }
 
 /// Opens watches until the node's stream limit for this token is reached.
@@ -101,73 +117,86 @@ async fn take_all_streams(client: Client) -> Outcome<Vec<Watch>> {
 }
 
 #[test]
-fn leases_live_on_where_no_stream_can_be_opened() {
-    run("agent::renewal::leases_are_renewed_when_no_stream", async |scenario| {
-        let bench = Bench::new(scenario).await?;
-        let token = Secret::new(bench.token.as_str());
-        let mut http = bench.http("").await?;
-        let child = http
-            .ask("POST", "auth/token/create", r#"{"ttl":12}"#)
-            .await?;
-        let child = Secret::new(child.text("/auth/client_token")?);
-        // The agent reopens its watch when it caches a new token, which would free a stream slot
-        // later. Once it reports the revocation of a newer token, the reopening is done.
-        let younger = http
-            .ask("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
-            .await?;
-        let younger = Secret::new(younger.text("/auth/client_token")?);
-        bench
-            .cluster
-            .client()?
-            .revoke_token(&younger)
-            .await
-            .map_err(text)?;
-        bench.agent.has_said("ended in the cluster", 1).await?;
-        // Fill all nodes concurrently, before the first renewal is due.
-        let nodes = bench.cluster.nodes.iter();
-        let _watches =
-            try_join_all(nodes.map(|node| take_all_streams(node.client_of(&token)))).await?;
-        let ttl = Duration::from_secs(9);
-        leases(&bench, 3, ttl, "miss").await?;
-        outlive(&bench, 3, ttl).await?;
-        bench.cluster.node(0)?.accepts(&child).await
-    });
+fn leases_are_renewed_when_no_stream_is_available() {
+    run(
+        "agent::renewal::leases_are_renewed_when_no",
+        async |scenario| {
+            let fixture = AgentFixture::new(scenario).await?;
+            let token = Secret::new(fixture.token.as_str());
+            let mut http = fixture.http("").await?;
+            let child = http
+                .request("POST", "auth/token/create", r#"{"ttl":12}"#)
+                .await?;
+            let child = Secret::new(child.text("/auth/client_token")?);
+            // The agent reopens its watch when it caches a new token, which would free a stream slot
+            // later. Once it reports the revocation of a newer token, the reopening is done.
+            let younger = http
+                .request("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
+                .await?;
+            let younger = Secret::new(younger.text("/auth/client_token")?);
+            fixture
+                .cluster
+                .client()?
+                .revoke_token(&younger)
+                .await
+                .map_err(text)?;
+            fixture
+                .agent
+                .wait_for_log("ended in the cluster", 1)
+                .await?;
+            // Fill all nodes concurrently, before the first renewal is due.
+            let nodes = fixture.cluster.nodes.iter();
+            let _watches =
+                try_join_all(nodes.map(|node| take_all_streams(node.client_with_token(&token))))
+                    .await?;
+            let ttl = Duration::from_secs(9);
+            leases(&fixture, 3, ttl, "miss").await?;
+            check_leases_outlive_ttl(&fixture, 3, ttl).await?;
+            fixture.cluster.node(0)?.ensure_accepts(&child).await
+        },
+    );
 }
 
 #[test]
-fn no_service_loses_anything_by_sharing_an_agent() {
-    run("agent::renewal::services_sharing_an_agent", async |scenario| {
-        let bench = Bench::new(scenario).await?;
-        let mut http = bench.http("").await?;
-        let limited = http
-            .ask("POST", "auth/token/create", r#"{"ttl":"1h","num_uses":5}"#)
-            .await?;
-        let limited = limited.text("/auth/client_token")?;
-        http.with(&limited)
-            .ask("POST", "sys/leases/grant/own", "{}")
-            .await?
-            .must_be(200)?;
+fn services_sharing_an_agent_do_not_affect_each_other() {
+    run(
+        "agent::renewal::services_sharing_an_agent",
+        async |scenario| {
+            let fixture = AgentFixture::new(scenario).await?;
+            let mut http = fixture.http("").await?;
+            let limited = http
+                .request("POST", "auth/token/create", r#"{"ttl":"1h","num_uses":5}"#)
+                .await?;
+            let limited = limited.text("/auth/client_token")?;
+            http.with_token(&limited)
+                .request("POST", "sys/leases/grant/own", "{}")
+                .await?
+                .must_be(200)?;
 
-        // Without `sudo`, revoking a prefix affects only the caller's own leases.
-        let ttl = Duration::from_secs(8);
-        leases(&bench, 3, ttl, "miss").await?;
-        http.ask("POST", "sys/leases/revoke-prefix/app", "")
-            .await?
-            .must_be(200)?;
-        outlive(&bench, 3, ttl).await?;
+            // Without `sudo`, revoking a prefix affects only the caller's own leases.
+            let ttl = Duration::from_secs(8);
+            leases(&fixture, 3, ttl, "miss").await?;
+            http.request("POST", "sys/leases/revoke-prefix/app", "")
+                .await?
+                .must_be(200)?;
+            check_leases_outlive_ttl(&fixture, 3, ttl).await?;
 
-        let root = bench.cluster.client()?;
-        let left = root
-            .lookup_token(&Secret::new(limited))
-            .await
-            .map_err(text)?
-            .num_uses;
-        ensure(left == Some(3), || {
-            format!("{left:?} of 5 uses remain after two calls")
-        })?;
+            let root = fixture.cluster.client()?;
+            let left = root
+                .lookup_token(&Secret::new(limited))
+                .await
+                .map_err(text)?
+                .num_uses;
+            ensure(left == Some(3), || {
+                format!("{left:?} of 5 uses remain after two calls")
+            })?;
 
-        // The entries are evicted once the leases are really revoked.
-        root.revoke_prefix("app").await.map_err(text)?;
-        bench.agent.has_said("evicting index from cache", 3).await
-    });
+            // The entries are evicted once the leases are really revoked.
+            root.revoke_prefix("app").await.map_err(text)?;
+            fixture
+                .agent
+                .wait_for_log("evicting index from cache", 3)
+                .await
+        },
+    );
 }

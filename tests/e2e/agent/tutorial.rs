@@ -10,29 +10,30 @@ use std::process::Command;
 use tenure_client::Secret;
 use tenure_tests::moto::{AwsKey, Moto};
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, ServerOptions, tenure_binary, until,
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 use tenure_tests::{Process, Scenario, installed, ports};
 
 use super::Agent;
 use crate::{ensure, run, run_with_input, start, text};
 
-const SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/agent");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/agent");
 const CONFIG: &str = include_str!("../../seeds/agent/vault-agent.hcl");
 const READ: &str = "vault read aws/creds/readonly";
 const CREATE: &str = "vault token create -ttl=12m";
 
 #[test]
-fn it_works_with_our_command_line() {
-    run("agent::tutorial::tutorial_works_with_the_tenure_cli", async |scenario| {
-        follow(scenario, &tenure_binary()?).await
-    });
+fn tutorial_works_with_the_tenure_cli() {
+    run(
+        "agent::tutorial::tutorial_works_with_the_tenure",
+        async |scenario| follow(scenario, &tenure_binary()?).await,
+    );
 }
 
 #[test]
-fn it_works_with_openbaos_command_line() {
+fn tutorial_works_with_the_openbao_cli() {
     run(
-        "agent::tutorial::tutorial_works_with_the_openbao_cli",
+        "agent::tutorial::tutorial_works_with_the_openbao",
         async |scenario| follow(scenario, &installed("bao", &[])?).await,
     );
 }
@@ -51,32 +52,38 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
 
     let mut terminal = Terminal::open(scenario.dir().join("client"), program, &address)?;
     terminal.export_key(&moto.assume_role()?);
-    let mut client = Client::start(scenario, terminal, "agent", CONFIG).await?;
-    scenario.say("step 3: the agent runs");
+    let mut client = AgentHost::start(scenario, terminal, "agent", CONFIG).await?;
+    scenario.log("step 3: the agent runs");
     let (key, lease) = client.request_a_key(&moto).await?;
     let token = client.request_tokens().await?;
-    scenario.say("step 4: credentials and tokens are cached");
+    scenario.log("step 4: credentials and tokens are cached");
     client.evict(&lease, &token).await?;
-    cluster.node(standby)?.refuses(&Secret::new(token)).await?;
-    ensure(moto.lets_read(&key)?, || {
+    cluster
+        .node(standby)?
+        .ensure_rejects(&Secret::new(token))
+        .await?;
+    ensure(moto.grants_read_access(&key)?, || {
         "clearing the cache revoked a key".into()
     })?;
-    scenario.say("step 5: they are evicted");
+    scenario.log("step 5: they are evicted");
 
-    let kept = row(&client.type_in(READ)?, "lease_id")?;
-    server.type_in("vault lease revoke -prefix aws/creds/readonly")?;
-    until("AWS has no user left", SOON, async || {
+    let cached_lease = row(&client.run_line(READ)?, "lease_id")?;
+    server.run_line("vault lease revoke -prefix aws/creds/readonly")?;
+    wait_until("AWS has no user left", WAIT_TIMEOUT, async || {
         let users = moto.users()?;
         ensure(users.is_empty(), || format!("{users:?}"))
     })
     .await?;
-    ensure(!moto.lets_read(&key)?, || "the key still works".into())?;
-    // The revocation bypassed the agent, which still evicts the entry.
-    client.logs(&["evicting index from cache"]).await?;
-    ensure(row(&client.type_in(READ)?, "lease_id")? != kept, || {
-        "a revoked key was returned".into()
+    ensure(!moto.grants_read_access(&key)?, || {
+        "the key still works".into()
     })?;
-    scenario.say("step 6: everything is revoked");
+    // The revocation bypassed the agent, which still evicts the entry.
+    client.wait_for_logs(&["evicting index from cache"]).await?;
+    ensure(
+        row(&client.run_line(READ)?, "lease_id")? != cached_lease,
+        || "a revoked key was returned".into(),
+    )?;
+    scenario.log("step 6: everything is revoked");
 
     let log = client.agent.log()?;
     for secret in [&key.secret, "pAssw0rd", "hvs."] {
@@ -92,9 +99,11 @@ fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Out
     server.export("AWS_ENDPOINT_URL", &moto.url());
     server.export("CLIENT_ROLE_ARN", &moto.role);
     server.export("READER_POLICY_ARN", &moto.policy);
-    server.type_in(&format!("vault login {}", cluster.root().expose()))?;
-    let printed = server.type_in(&format!("'{SEEDS}/aws_auth.sh'; '{SEEDS}/aws_secrets.sh'"))?;
-    let wanted = [
+    server.run_line(&format!("vault login {}", cluster.root().expose()))?;
+    let printed = server.run_line(&format!(
+        "'{FIXTURES}/aws_auth.sh'; '{FIXTURES}/aws_secrets.sh'"
+    ))?;
+    let expected = [
         "Success! Enabled the kv secrets engine at: kv/",
         "Success! Uploaded policy: myapp",
         "Success! Enabled aws auth method at: aws/",
@@ -107,22 +116,23 @@ fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Out
         "Success! Data written to: aws/config/lease",
         "Success! Data written to: aws/roles/readonly",
     ];
-    ensure(printed.lines().eq(wanted), || printed.clone())
+    ensure(printed.lines().eq(expected), || printed.clone())
 }
 
 /// Runs the tutorial's section on request forgery protection.
 async fn requires_the_header(scenario: &Scenario, terminal: Terminal) -> Outcome<()> {
     let config = CONFIG.replace("tls_disable", "require_request_header");
-    let mut client = Client::start(scenario, terminal, "guarded", &config).await?;
-    let refused = client.type_in("curl $VAULT_AGENT_ADDR/v1/aws/creds/readonly")?;
-    ensure(refused.contains("missing 'X-Vault-Request' header"), || {
-        refused
-    })?;
+    let mut client = AgentHost::start(scenario, terminal, "guarded", &config).await?;
+    let rejected = client.run_line("curl $VAULT_AGENT_ADDR/v1/aws/creds/readonly")?;
+    ensure(
+        rejected.contains("missing 'X-Vault-Request' header"),
+        || rejected,
+    )?;
     let line = r#"curl --header "X-Vault-Request: true" $VAULT_AGENT_ADDR/v1/aws/creds/readonly"#;
-    let answer = client.type_in(line)?;
-    ensure(answer.contains("access_key"), || answer)?;
+    let response = client.run_line(line)?;
+    ensure(response.contains("access_key"), || response)?;
     // The CLIs send the header automatically.
-    client.type_in(READ)?;
+    client.run_line(READ)?;
     client.agent.stop()
 }
 
@@ -161,7 +171,7 @@ impl Terminal {
     }
 
     /// Runs a shell command that must succeed, and returns its output.
-    fn type_in(&self, line: &str) -> Outcome<String> {
+    fn run_line(&self, line: &str) -> Outcome<String> {
         let done = run_with_input(self.command("bash").args(["-ec", line]), "")?;
         ensure(done.status.success(), || format!("$ {line}\n{done:?}"))?;
         Ok(String::from_utf8_lossy(&done.stdout).into_owned())
@@ -169,14 +179,14 @@ impl Terminal {
 }
 
 /// The machine that runs the agent.
-struct Client {
+struct AgentHost {
     terminal: Terminal,
     agent: Agent,
     /// The length of the agent's log before the last command.
     logged: usize,
 }
 
-impl Client {
+impl AgentHost {
     /// Runs step 3 of the tutorial.
     async fn start(
         scenario: &Scenario,
@@ -200,7 +210,7 @@ impl Client {
             logged: 0,
         };
         client
-            .logs(&[
+            .wait_for_logs(&[
                 "[INFO]  sink.file: creating file sink",
                 &format!(
                     "[INFO]  sink.file: file sink configured: path={home}/vault-token-via-agent"
@@ -217,10 +227,10 @@ impl Client {
                 "[INFO]  auth.handler: renewed auth token",
             ])
             .await?;
-        let shown =
-            client.type_in(r#"VAULT_TOKEN="$(cat vault-token-via-agent)" vault token lookup"#)?;
+        let output =
+            client.run_line(r#"VAULT_TOKEN="$(cat vault-token-via-agent)" vault token lookup"#)?;
         has_rows(
-            &shown,
+            &output,
             &[("path", "auth/aws/login"), ("policies", "[default myapp]")],
         )?;
         client
@@ -231,9 +241,9 @@ impl Client {
 
     /// Runs the first half of step 4. Returns the AWS key and its lease ID.
     async fn request_a_key(&mut self, moto: &Moto) -> Outcome<(AwsKey, String)> {
-        let shown = self.type_in(READ)?;
+        let output = self.run_line(READ)?;
         has_rows(
-            &shown,
+            &output,
             &[
                 ("lease_duration", "1h"),
                 ("lease_renewable", "true"),
@@ -241,38 +251,42 @@ impl Client {
             ],
         )?;
         let key = AwsKey {
-            id: row(&shown, "access_key")?,
-            secret: row(&shown, "secret_key")?,
+            id: row(&output, "access_key")?,
+            secret: row(&output, "secret_key")?,
             token: String::new(),
         };
-        ensure(moto.lets_read(&key)?, || "AWS rejects the key".into())?;
+        ensure(moto.grants_read_access(&key)?, || {
+            "AWS rejects the key".into()
+        })?;
         let request = "path=/v1/aws/creds/readonly method=GET";
         self.logs_a_miss(request, "lease").await?;
-        self.logs(&[
+        self.wait_for_logs(&[
             &format!("[DEBUG] cache: using auto auth token: {request}"),
             "[DEBUG] cache.leasecache: secret renewed: path=/v1/aws/creds/readonly",
         ])
         .await?;
 
-        let lease = row(&shown, "lease_id")?;
+        let lease = row(&output, "lease_id")?;
         has_rows(
-            &self.type_in(READ)?,
+            &self.run_line(READ)?,
             &[("lease_id", &lease), ("secret_key", &key.secret)],
         )?;
-        self.logs(&[
+        self.wait_for_logs(&[
             "[DEBUG] cache.leasecache: returning cached response: path=/v1/aws/creds/readonly",
         ])
         .await?;
-        ensure(moto.users()?.len() == 1, || "a second IAM user was created".into())?;
+        ensure(moto.users()?.len() == 1, || {
+            "a second IAM user was created".into()
+        })?;
         Ok((key, lease))
     }
 
     /// Runs the second half of step 4. Returns the token that the student created.
     async fn request_tokens(&mut self) -> Outcome<String> {
-        let shown =
-            self.type_in(r#"vault login -method=userpass username="student" password="pAssw0rd""#)?;
+        let output = self
+            .run_line(r#"vault login -method=userpass username="student" password="pAssw0rd""#)?;
         has_rows(
-            &shown,
+            &output,
             &[
                 ("token_duration", "48h"),
                 ("token_policies", r#"["default" "myapp"]"#),
@@ -280,26 +294,26 @@ impl Client {
         )?;
         self.logs_a_miss("path=/v1/auth/userpass/login/student method=POST", "auth")
             .await?;
-        self.terminal.export("VAULT_TOKEN", &row(&shown, "token")?);
+        self.terminal.export("VAULT_TOKEN", &row(&output, "token")?);
 
-        let shown = self.type_in(CREATE)?;
-        has_rows(&shown, &[("token_duration", "12m")])?;
+        let output = self.run_line(CREATE)?;
+        has_rows(&output, &[("token_duration", "12m")])?;
         let request = "path=/v1/auth/token/create method=POST";
         self.logs_a_miss(request, "auth").await?;
-        self.logs(&[&format!(
+        self.wait_for_logs(&[&format!(
             "[DEBUG] cache.leasecache: setting parent context: {request}"
         )])
         .await?;
-        let token = row(&shown, "token")?;
-        has_rows(&self.type_in(CREATE)?, &[("token", &token)])?;
-        self.logs(&[
+        let token = row(&output, "token")?;
+        has_rows(&self.run_line(CREATE)?, &[("token", &token)])?;
+        self.wait_for_logs(&[
             "[DEBUG] cache.leasecache: returning cached response: path=/v1/auth/token/create",
         ])
         .await?;
 
         // Tokens are renewed only when due, so use a short TTL to see a renewal.
-        self.type_in("vault token create -ttl=7s")?;
-        self.logs(&[
+        self.run_line("vault token create -ttl=7s")?;
+        self.wait_for_logs(&[
             "[DEBUG] cache.leasecache: secret renewed: path=/v1/auth/token/create",
             "[DEBUG] cache.leasecache: renewal received; updating cache: path=/v1/auth/token/create",
         ]).await?;
@@ -312,8 +326,8 @@ impl Client {
             format!("curl --fail --request POST --data '{data}' $VAULT_AGENT_ADDR/{path}")
         };
         let clear = format!(r#"{{ "type": "lease", "value": "{lease}" }}"#);
-        self.type_in(&post(&clear, "agent/v1/cache-clear"))?;
-        self.logs(&[
+        self.run_line(&post(&clear, "agent/v1/cache-clear"))?;
+        self.wait_for_logs(&[
             &format!("[DEBUG] cache.leasecache: received cache-clear request: type=lease namespace= value={lease}"),
             "[DEBUG] cache.leasecache: canceling context of index attached to accessor",
         ]).await?;
@@ -322,49 +336,53 @@ impl Client {
         let by_curl = post(r#"{"token": "TOKEN"}"#, "v1/auth/token/revoke");
         let mut token = token.to_owned();
         for line in ["vault token revoke TOKEN", &by_curl] {
-            self.type_in(&line.replace("TOKEN", &token))?;
-            self.logs(&[
+            self.run_line(&line.replace("TOKEN", &token))?;
+            self.wait_for_logs(&[
                 "[INFO]  cache.apiproxy: forwarding request: path=/v1/auth/token/revoke method=POST",
                 "[DEBUG] cache.leasecache: cancelling context of index attached to token",
                 "[DEBUG] cache.leasecache: triggered caching eviction from revocation request",
             ]).await?;
             self.logs_an_eviction("/v1/auth/token/create").await?;
-            token = self.another_token_than(&token)?;
+            token = self.expect_new_token(&token)?;
         }
 
-        self.type_in(&post(r#"{ "type": "all" }"#, "agent/v1/cache-clear"))?;
+        self.run_line(&post(r#"{ "type": "all" }"#, "agent/v1/cache-clear"))?;
         self.logs_an_eviction("/v1/auth/userpass/login/student")
             .await?;
-        self.another_token_than(&token)?;
+        self.expect_new_token(&token)?;
         // The student's token is no longer cached, so switch back to the agent's token.
         self.terminal.variables.remove("VAULT_TOKEN");
-        self.type_in("rm .*-token").map(drop)
+        self.run_line("rm .*-token").map(drop)
     }
 
-    fn another_token_than(&mut self, old: &str) -> Outcome<String> {
-        let token = row(&self.type_in(CREATE)?, "token")?;
+    fn expect_new_token(&mut self, old: &str) -> Outcome<String> {
+        let token = row(&self.run_line(CREATE)?, "token")?;
         ensure(token != old, || "the old token is still returned".into())?;
         Ok(token)
     }
 
-    fn type_in(&mut self, line: &str) -> Outcome<String> {
+    fn run_line(&mut self, line: &str) -> Outcome<String> {
         self.logged = self.agent.log()?.len();
-        self.terminal.type_in(line)
+        self.terminal.run_line(line)
     }
 
     /// Waits until the agent has logged all of `wanted` since the last command.
-    async fn logs(&self, wanted: &[&str]) -> Outcome<()> {
-        until("the agent logs what the tutorial shows", SOON, async || {
-            // OpenBao's CLI uses both PUT and POST for writes.
-            let log = self.agent.log()?[self.logged..].replace("method=PUT", "method=POST");
-            let missing = wanted.iter().find(|line| !log.contains(**line));
-            missing.map_or(Ok(()), |line| Err(format!("{line:?} isn't in\n{log}")))
-        })
+    async fn wait_for_logs(&self, expected: &[&str]) -> Outcome<()> {
+        wait_until(
+            "the agent logs what the tutorial shows",
+            WAIT_TIMEOUT,
+            async || {
+                // OpenBao's CLI uses both PUT and POST for writes.
+                let log = self.agent.log()?[self.logged..].replace("method=PUT", "method=POST");
+                let missing = expected.iter().find(|line| !log.contains(**line));
+                missing.map_or(Ok(()), |line| Err(format!("{line:?} isn't in\n{log}")))
+            },
+        )
         .await
     }
 
     async fn logs_a_miss(&self, request: &str, kind: &str) -> Outcome<()> {
-        self.logs(&[
+        self.wait_for_logs(&[
             &format!("[INFO]  cache: received request: {request}"),
             &format!("[DEBUG] cache.leasecache: forwarding request: {request}"),
             &format!("[INFO]  cache.apiproxy: forwarding request: {request}"),
@@ -376,7 +394,7 @@ impl Client {
     }
 
     async fn logs_an_eviction(&self, path: &str) -> Outcome<()> {
-        self.logs(&[
+        self.wait_for_logs(&[
             "[DEBUG] cache.leasecache: successfully cleared matching cache entries",
             &format!("[DEBUG] cache.leasecache: context cancelled; stopping renewer: path={path}"),
             "[DEBUG] cache.leasecache: evicting index from cache: id=",

@@ -24,7 +24,7 @@ pub fn with_file(nodes: usize) -> Outcome<ServerOptions> {
     })
 }
 
-pub fn log_of(cluster: &ServerCluster, index: usize) -> Outcome<PathBuf> {
+pub fn audit_log_path(cluster: &ServerCluster, index: usize) -> Outcome<PathBuf> {
     Ok(cluster.node(index)?.dir.join("audit.log"))
 }
 
@@ -36,7 +36,7 @@ pub fn records(path: &PathBuf) -> Outcome<Vec<Value>> {
 }
 
 /// Returns the request path of a record.
-fn path_of(record: &Value) -> &str {
+fn request_path(record: &Value) -> &str {
     record["request"]["path"].as_str().unwrap_or_default()
 }
 

@@ -7,13 +7,13 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::Value;
 use tenure_client::Secret;
 use tenure_client::proto::LeaseRenewal;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use super::{configure, log_of, path_of, records, with_file};
+use super::{audit_log_path, configure, records, request_path, with_file};
 use crate::http_client::Http;
 use crate::secrecy::Canaries;
-use crate::streams::{granted, opened, watch};
-use crate::{ensure, make, run, start, text, wish};
+use crate::streams::{grant_lease, open_watch, watch};
+use crate::{create_token, ensure, run, start, text, token_request};
 
 const CALLS: usize = 20;
 
@@ -21,16 +21,16 @@ const CALLS: usize = 20;
 fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usize>>> {
     let mut counts = BTreeMap::new();
     for index in 0..3 {
-        for record in records(&log_of(cluster, index)?)? {
+        for record in records(&audit_log_path(cluster, index)?)? {
             let operation = record["request"]["operation"].as_str().unwrap_or_default();
-            let what = format!(
+            let label = format!(
                 "{operation} {}",
                 record["type"].as_str().unwrap_or_default()
             );
-            let of_nodes = counts
-                .entry((path_of(&record).to_owned(), what))
+            let per_node = counts
+                .entry((request_path(&record).to_owned(), label))
                 .or_insert_with(|| vec![0; 3]);
-            of_nodes[index] += 1;
+            per_node[index] += 1;
         }
     }
     Ok(counts)
@@ -42,42 +42,44 @@ fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usi
 ///
 /// Fails if a standby also records the calls that it forwards.
 #[test]
-fn every_call_is_recorded_once_where_it_is_carried_out() {
+fn every_call_is_recorded_once_where_it_executes() {
     let name = "audit::records::every_call_is_recorded_once_where_it_executes";
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(3)?).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(standby)?;
-        let (token, accessor) = make(&root, wish("audited")).await?;
-        let mut http = Http::to(&cluster, standby, token.expose()).await?;
+        let (token, accessor) = create_token(&root, token_request("audited")).await?;
+        let mut http = Http::connect(&cluster, standby, token.expose()).await?;
         for call in 0..CALLS {
             let path = format!("cubbyhole/call-{call}");
             let body = r#"{"password":"QZJXKvalueVWPTGH","pin":6172839450}"#;
-            http.ask("PUT", &path, body).await?.must_be(204)?;
-            http.ask("GET", &path, "").await?.must_be(200)?;
+            http.request("PUT", &path, body).await?.must_be(204)?;
+            http.request("GET", &path, "").await?.must_be(200)?;
         }
-        http.ask("GET", "secret/denied", "").await?.must_be(403)?;
+        http.request("GET", "secret/denied", "")
+            .await?
+            .must_be(403)?;
         let wrong = "QZJXKtokenVWPTGH";
-        http.with(wrong)
-            .ask("GET", "cubbyhole/wrong", "")
+        http.with_token(wrong)
+            .request("GET", "cubbyhole/wrong", "")
             .await?
             .must_be(403)?;
         let pin = r#"{"pin":6172839450}"#;
-        http.ask("PUT", "cubbyhole/wrong", pin)
+        http.request("PUT", "cubbyhole/wrong", pin)
             .await?
             .must_be(403)?;
         let with_token = format!("secret/{}", token.expose());
-        http.with(token.expose())
-            .ask("GET", &with_token, "")
+        http.with_token(token.expose())
+            .request("GET", &with_token, "")
             .await?
             .must_be(403)?;
-        http.ask("GET", "no/../path", "").await?.must_be(400)?;
+        http.request("GET", "no/../path", "").await?.must_be(400)?;
         streams(&cluster, standby, &token).await?;
         let mut snapshot = root.save_snapshot().await.map_err(text)?;
-        while snapshot.piece().await.map_err(text)?.is_some() {}
+        while snapshot.next_chunk().await.map_err(text)?.is_some() {}
 
-        let all = until("the closed watch is recorded", SOON, async || {
+        let all = wait_until("the closed watch is recorded", WAIT_TIMEOUT, async || {
             let all = counts(&cluster)?;
             let watched = (
                 "sys/leases/watch/audited".to_owned(),
@@ -137,7 +139,7 @@ fn every_call_is_recorded_once_where_it_is_carried_out() {
         }
         let canaries = Canaries::new(&canaries);
         for index in 0..3 {
-            let log = log_of(&cluster, index)?;
+            let log = audit_log_path(&cluster, index)?;
             ensure(canaries.scan(&log)? > 1_000, || {
                 "the scan proves nothing".into()
             })?;
@@ -150,8 +152,8 @@ fn every_call_is_recorded_once_where_it_is_carried_out() {
 
 /// Opens and closes a watch, and sends two renewals on a keep-alive stream.
 async fn streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outcome<()> {
-    let client = cluster.node(index)?.client_of(token);
-    let lease_id = granted(&client, "audited/lease", 600).await?;
+    let client = cluster.node(index)?.client_with_token(token);
+    let lease_id = grant_lease(&client, "audited/lease", 600).await?;
     let mut keep_alive = client.keep_alive();
     for _ in 0..2 {
         let renewal = LeaseRenewal {
@@ -160,15 +162,15 @@ async fn streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outco
         };
         keep_alive.renew(vec![renewal]).await.map_err(text)?;
     }
-    opened(watch(&client, "audited", None)).await.map(drop)
+    open_watch(watch(&client, "audited", None)).await.map(drop)
 }
 
 /// Checks that each record names the rule and policy that allowed the call, or shows that it was
 /// denied.
 fn rules(cluster: &ServerCluster, active: usize, standby: usize) -> Outcome<()> {
     let find = |index, path: &str| -> Outcome<Value> {
-        let mut found = records(&log_of(cluster, index)?)?.into_iter();
-        let found = found.find(|record| path_of(record) == path);
+        let mut found = records(&audit_log_path(cluster, index)?)?.into_iter();
+        let found = found.find(|record| request_path(record) == path);
         found.ok_or_else(|| format!("{path} isn't recorded"))
     };
     let written = find(active, "cubbyhole/call-0")?;
@@ -197,11 +199,11 @@ fn no_record_is_lost_when_files_rotate() {
     let name = "audit::records::no_record_is_lost_when_files_rotate";
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(1)?).await?;
-        let log = log_of(&cluster, 0)?;
+        let log = audit_log_path(&cluster, 0)?;
         let root = cluster.root();
         let mut seen = Vec::new();
         for round in 0..5 {
-            let mut http = Http::to(&cluster, 0, root.expose()).await?;
+            let mut http = Http::connect(&cluster, 0, root.expose()).await?;
             let old = log.with_extension(round.to_string());
             for call in 0..40 {
                 if call == 20 {
@@ -209,9 +211,11 @@ fn no_record_is_lost_when_files_rotate() {
                     cluster.node_mut(0)?.process()?.hang_up();
                 }
                 let path = format!("cubbyhole/{round}-{call}");
-                http.ask("PUT", &path, r#"{"a":1}"#).await?.must_be(204)?;
+                http.request("PUT", &path, r#"{"a":1}"#)
+                    .await?
+                    .must_be(204)?;
             }
-            until("there is a new file", SOON, async || {
+            wait_until("there is a new file", WAIT_TIMEOUT, async || {
                 ensure(log.exists(), || "not yet".into())
             })
             .await?;
@@ -221,7 +225,7 @@ fn no_record_is_lost_when_files_rotate() {
         for round in 0..5 {
             for call in 0..40 {
                 let path = format!("cubbyhole/{round}-{call}");
-                let lines = seen.iter().filter(|record| path_of(record) == path);
+                let lines = seen.iter().filter(|record| request_path(record) == path);
                 let kinds: Vec<_> = lines.map(|record| record["type"].clone()).collect();
                 ensure(kinds == ["request", "response"], || {
                     format!("{path}: {kinds:?}")
@@ -252,7 +256,7 @@ fn devices_come_and_go_with_the_configuration() {
         let two = "audit \"stdout\" \"out\" {}\naudit \"file\" \"other\" {\n  options {\n    file_path = \
                    \"{dir}/other.log\"\n  }\n}\n";
         configure(&mut cluster, 0, two)?;
-        until("the new devices are there", SOON, async || {
+        wait_until("the new devices are there", WAIT_TIMEOUT, async || {
             let names = names().await?;
             ensure(names == ["other", "out"], || format!("{names:?}"))
         })
@@ -260,7 +264,7 @@ fn devices_come_and_go_with_the_configuration() {
         let other = cluster.node(0)?.dir.join("other.log");
         let out = cluster.node_mut(0)?.process()?.stdout().to_owned();
         // One device has the record before the response, and the other shortly after.
-        until("both are written to", SOON, async || {
+        wait_until("both are written to", WAIT_TIMEOUT, async || {
             let counts = [records(&other)?.len(), records(&out)?.len()];
             ensure(!counts.contains(&0), || format!("{counts:?}"))
         })

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Code, Health};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
-use super::{TO_FILE, configure, log_of, records, with_file};
+use super::{TO_FILE, audit_log_path, configure, records, with_file};
 use crate::http_client::Http;
-use crate::{ensure, make, run, start, text, wish};
+use crate::{create_token, ensure, run, start, text, token_request};
 
 /// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
 const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
@@ -20,20 +22,20 @@ const FULL_BYTES: u64 = 256 << 20;
 /// The space left below the limit, which is less than any record.
 const ROOM_BYTES: u64 = 100;
 /// The timeout for a hung device, plus a margin for a busy machine.
-const HANGS_WITHIN: Duration = Duration::from_secs(8);
+const HANG_TIMEOUT: Duration = Duration::from_secs(8);
 
 const TO_PIPE: &str =
     "audit \"file\" \"pipe\" {\n  options {\n    file_path = \"{dir}/pipe\"\n  }\n}\n";
 
-async fn refuses(cluster: &ServerCluster, index: usize) -> Outcome<()> {
+async fn ensure_not_audited(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let client = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
     let error = client.lookup_self().await.err().ok_or("a call is served")?;
-    let is_it = error.code() == Code::Unavailable && error.reason() == Some("NOT_AUDITED");
-    ensure(is_it, || error.to_string())
+    let is_expected = error.code() == Code::Unavailable && error.reason() == Some("NOT_AUDITED");
+    ensure(is_expected, || error.to_string())
 }
 
 /// Checks that health and status report the blocked audit log, and that `unseal` still responds.
-async fn shows(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
+async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     let node = cluster.node(index)?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
     let status = node.status().await.map_err(text)?;
@@ -45,9 +47,9 @@ async fn shows(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     ensure(kinds.iter().any(|kind| *kind == "audit_blocked"), || {
         format!("{kinds:?}")
     })?;
-    let mut http = Http::to(cluster, index, "").await?;
+    let mut http = Http::connect(cluster, index, "").await?;
     let health = http
-        .ask("GET", "sys/health", "")
+        .request("GET", "sys/health", "")
         .await?
         .must_be(503)?
         .json();
@@ -56,22 +58,22 @@ async fn shows(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
         || health.to_string(),
     )?;
     let keys = cluster.keys()?.clone();
-    let opened = cluster.node(index)?.client().unseal(&keys.shares[0]).await;
-    ensure(!opened.map_err(text)?.sealed, || "it is sealed".into())?;
-    http.with(cluster.root().expose());
-    let refused = http
-        .ask("GET", "auth/token/lookup-self", "")
+    let unsealed = cluster.node(index)?.client().unseal(&keys.shares[0]).await;
+    ensure(!unsealed.map_err(text)?.sealed, || "it is sealed".into())?;
+    http.with_token(cluster.root().expose());
+    let rejected = http
+        .request("GET", "auth/token/lookup-self", "")
         .await?
         .must_be(500)?;
-    ensure(refused.body.contains("internal error"), || {
-        refused.body.clone()
+    ensure(rejected.body.contains("internal error"), || {
+        rejected.body.clone()
     })
 }
 
 /// With a full disk, all calls are rejected without effect and no partial record remains. The node
 /// detects free space without needing a call.
 #[test]
-fn a_full_disk_refuses_calls() {
+fn full_disk_rejects_calls() {
     run(
         "audit::trouble::full_disk_rejects_calls",
         async |scenario| {
@@ -80,7 +82,7 @@ fn a_full_disk_refuses_calls() {
                 ..with_file(1)?
             };
             let mut cluster = start(scenario, options).await?;
-            let log = log_of(&cluster, 0)?;
+            let log = audit_log_path(&cluster, 0)?;
             // Extend the file sparsely, leaving too little space for a record.
             let file = OpenOptions::new().write(true).open(&log).map_err(text)?;
             file.set_len(FULL_BYTES - ROOM_BYTES).map_err(text)?;
@@ -89,13 +91,13 @@ fn a_full_disk_refuses_calls() {
                 .process()?
                 .limit_files(FULL_BYTES)
                 .map_err(text)?;
-            refuses(&cluster, 0).await?;
+            ensure_not_audited(&cluster, 0).await?;
             let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
             let written = root
                 .write_policy("refused", r#"path "a" { capabilities = ["read"] }"#)
                 .await;
             ensure(written.is_err(), || "a policy is written".into())?;
-            shows(&mut cluster, 0).await?;
+            check_problem_is_reported(&mut cluster, 0).await?;
             let length = fs::metadata(&log).map_err(text)?.len();
             ensure(length == FULL_BYTES - ROOM_BYTES, || {
                 format!("a partial record remains: {length}")
@@ -120,43 +122,46 @@ fn a_full_disk_refuses_calls() {
 /// then transfers leadership, and the cluster keeps serving. The node serves again once a working
 /// device is added with SIGHUP.
 #[test]
-fn a_device_that_hangs_stops_nobody() {
+fn hung_device_does_not_stop_the_cluster() {
     let name = "audit::trouble::hung_device_does_not_stop_the_cluster";
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(3)?).await?;
         let active = cluster.wait_active().await?;
         for index in 0..3 {
             let pipe = cluster.node(index)?.dir.join("pipe");
-            let made = tenure_tests::command("mkfifo")
+            let exit = tenure_tests::command("mkfifo")
                 .arg(&pipe)
                 .status()
                 .map_err(text)?;
-            ensure(made.success(), || "mkfifo failed".into())?;
+            ensure(exit.success(), || "mkfifo failed".into())?;
         }
         configure(&mut cluster, active, TO_PIPE)?;
-        until("calls are rejected", SOON, async || {
-            let asked = Instant::now();
-            let refused = refuses(&cluster, active).await;
-            ensure(asked.elapsed() < HANGS_WITHIN, || {
-                format!("it took {:?}", asked.elapsed())
+        wait_until("calls are rejected", WAIT_TIMEOUT, async || {
+            let started = Instant::now();
+            let rejected = ensure_not_audited(&cluster, active).await;
+            ensure(started.elapsed() < HANG_TIMEOUT, || {
+                format!("it took {:?}", started.elapsed())
             })?;
-            refused
+            rejected
         })
         .await?;
-        let asked = Instant::now();
-        refuses(&cluster, active).await?;
-        ensure(asked.elapsed() < Duration::from_secs(1), || {
-            format!("the call still waited for the device: {:?}", asked.elapsed())
+        let started = Instant::now();
+        ensure_not_audited(&cluster, active).await?;
+        ensure(started.elapsed() < Duration::from_secs(1), || {
+            format!(
+                "the call still waited for the device: {:?}",
+                started.elapsed()
+            )
         })?;
-        shows(&mut cluster, active).await?;
-        scenario.say("calls are rejected and the problem is reported");
-        until("another node leads", SOON, async || {
+        check_problem_is_reported(&mut cluster, active).await?;
+        scenario.log("calls are rejected and the problem is reported");
+        wait_until("another node leads", WAIT_TIMEOUT, async || {
             let now = cluster.wait_active().await?;
             ensure(now != active, || "it still leads".into())
         })
         .await?;
         // A forwarded call is recorded by the node that executes it, so it succeeds.
-        make(&cluster.root_at(active)?, wish("passed on")).await?;
+        create_token(&cluster.root_at(active)?, token_request("passed on")).await?;
 
         // One working device is enough.
         configure(&mut cluster, active, &[TO_PIPE, TO_FILE].concat())?;
@@ -176,21 +181,23 @@ fn a_device_that_hangs_stops_nobody() {
             .iter()
             .any(|problem| problem.kind == "audit_blocked");
         ensure(!blocked, || format!("{:?}", status.problems))?;
-        scenario.say(format!("serving with one of two devices; problem reported: {failing}"));
-        let asked = Instant::now();
-        until("the hung pipe is reported", SOON, async || {
+        scenario.log(format!(
+            "serving with one of two devices; problem reported: {failing}"
+        ));
+        let started = Instant::now();
+        wait_until("the hung pipe is reported", WAIT_TIMEOUT, async || {
             let status = cluster.node(active)?.status().await.map_err(text)?;
             let mut problems = status.problems.iter();
             ensure(
                 problems.any(|problem| problem.kind == "audit_device"),
-                || format!("{:?} after {:?}", status.problems, asked.elapsed()),
+                || format!("{:?} after {:?}", status.problems, started.elapsed()),
             )
         })
         .await?;
-        let asked = Instant::now();
+        let started = Instant::now();
         here.lookup_self().await.map_err(text)?;
-        ensure(asked.elapsed() < Duration::from_secs(2), || {
-            format!("it took {:?}", asked.elapsed())
+        ensure(started.elapsed() < Duration::from_secs(2), || {
+            format!("it took {:?}", started.elapsed())
         })
     });
 }
@@ -198,16 +205,16 @@ fn a_device_that_hangs_stops_nobody() {
 /// A response that cannot be recorded is not returned. Whatever the call created is revoked in one
 /// commit, and a retry with the same request ID runs as a new call.
 #[test]
-fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
+fn unrecorded_response_revokes_what_it_created() {
     let name = "audit::trouble::unrecorded_response_revokes_what_it_created";
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(1)?).await?;
         let pipe = cluster.node(0)?.dir.join("pipe");
-        let made = tenure_tests::command("mkfifo")
+        let exit = tenure_tests::command("mkfifo")
             .arg(&pipe)
             .status()
             .map_err(text)?;
-        ensure(made.success(), || "mkfifo failed".into())?;
+        ensure(exit.success(), || "mkfifo failed".into())?;
         // Read up to the request record, then close the pipe before the response record.
         let reader = std::thread::spawn(move || -> std::io::Result<()> {
             let mut lines = BufReader::new(File::open(pipe)?).lines();
@@ -219,7 +226,7 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
         });
         configure(&mut cluster, 0, TO_PIPE)?;
         let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
-        until("the pipe device is active", SOON, async || {
+        wait_until("the pipe device is active", WAIT_TIMEOUT, async || {
             let devices = root.list_audit_devices().await.map_err(text)?;
             ensure(devices.iter().any(|device| device.path == "pipe"), || {
                 "not yet".into()
@@ -228,12 +235,16 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
         .await?;
         let request = CreateTokenRequest {
             request_id: "again".to_owned(),
-            ..wish("unrecorded")
+            ..token_request("unrecorded")
         };
-        let made = root.create_token(request.clone()).await;
-        let error = made.err().ok_or("a token was returned without an audit record")?;
+        let exit = root.create_token(request.clone()).await;
+        let error = exit
+            .err()
+            .ok_or("a token was returned without an audit record")?;
         ensure(error.reason() == Some("NOT_AUDITED"), || error.to_string())?;
-        let read = reader.join().map_err(|_| "the reader thread panicked".to_owned())?;
+        let read = reader
+            .join()
+            .map_err(|_| "the reader thread panicked".to_owned())?;
         read.map_err(text)?;
 
         configure(&mut cluster, 0, TO_FILE)?;
@@ -242,17 +253,17 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
             .wait_health("tenure.ready", Health::Serving)
             .await?;
         let named = async || {
-            let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
+            let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
             let mut names = Vec::new();
             let listed = http
-                .ask("LIST", "auth/token/accessors", "")
+                .request("LIST", "auth/token/accessors", "")
                 .await?
                 .must_be(200)?
                 .json();
             for accessor in listed["data"]["keys"].as_array().into_iter().flatten() {
                 let body = serde_json::json!({ "accessor": accessor }).to_string();
                 let found = http
-                    .ask("POST", "auth/token/lookup-accessor", &body)
+                    .request("POST", "auth/token/lookup-accessor", &body)
                     .await?;
                 names.push(found.text("/data/display_name")?);
             }
@@ -260,7 +271,7 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
         };
         let names = named().await?;
         ensure(names == ["root"], || format!("valid tokens: {names:?}"))?;
-        let (token, _) = make(&root, request).await?;
-        cluster.node(0)?.accepts(&token).await
+        let (token, _) = create_token(&root, request).await?;
+        cluster.node(0)?.ensure_accepts(&token).await
     });
 }

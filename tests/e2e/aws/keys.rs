@@ -6,139 +6,154 @@ use crate::{paths::Shell, recipes, run, text};
 /// Fails if a user's attached resources are not removed first, because AWS then refuses to delete
 /// it.
 #[test]
-fn a_key_works_as_long_as_its_lease_lives() {
-    run("aws::keys::credentials_work_until_their_lease_is_revoked", async |scenario| {
-        let (mut cluster, moto, mut http) = with_aws(scenario).await?;
-        let policy = json!({"policy": "path \"aws/creds/reader\" { capabilities = [\"read\"] }"});
-        let path = "sys/policies/acl/reader";
-        http.ask("PUT", path, &policy.to_string())
-            .await?
-            .must_be(204)?;
-        let made = http.ask("POST", "auth/token/create", r#"{"policies":["reader"]}"#);
-        let token = made.await?.must_be(200)?.text("/auth/client_token")?;
-        let standby = cluster.standby().await?;
-        let mut service = Http::to(&cluster, standby, &token).await?;
-        let answer = service
-            .ask("GET", "aws/creds/reader", "")
-            .await?
-            .must_be(200)?;
-        let (own, lease) = key(&answer)?;
-        ensure(
-            answer.json()["lease_duration"] == 600 && lease.starts_with("aws/creds/reader/"),
-            || format!("{answer:?}"),
-        )?;
-        ensure(moto.lets_read(&own)?, || "the key doesn't work".into())?;
-        let renewal = json!({"lease_id": lease, "increment": 1200}).to_string();
-        let renewed = service
-            .ask("POST", "sys/leases/renew", &renewal)
-            .await?
-            .must_be(200)?;
-        ensure(renewed.json()["lease_duration"] == 1200, || {
-            format!("{renewed:?}")
-        })?;
-        scenario.say("a service has a key that works");
+fn credentials_work_until_their_lease_is_revoked() {
+    run(
+        "aws::keys::credentials_work_until_their",
+        async |scenario| {
+            let (mut cluster, moto, mut http) = with_aws(scenario).await?;
+            let policy =
+                json!({"policy": "path \"aws/creds/reader\" { capabilities = [\"read\"] }"});
+            let path = "sys/policies/acl/reader";
+            http.request("PUT", path, &policy.to_string())
+                .await?
+                .must_be(204)?;
+            let created = http.request("POST", "auth/token/create", r#"{"policies":["reader"]}"#);
+            let token = created.await?.must_be(200)?.text("/auth/client_token")?;
+            let standby = cluster.standby().await?;
+            let mut service = Http::connect(&cluster, standby, &token).await?;
+            let response = service
+                .request("GET", "aws/creds/reader", "")
+                .await?
+                .must_be(200)?;
+            let (credentials, lease) = parse_credentials(&response)?;
+            ensure(
+                response.json()["lease_duration"] == 600 && lease.starts_with("aws/creds/reader/"),
+                || format!("{response:?}"),
+            )?;
+            ensure(moto.grants_read_access(&credentials)?, || {
+                "the key doesn't work".into()
+            })?;
+            let renewal = json!({"lease_id": lease, "increment": 1200}).to_string();
+            let renewed = service
+                .request("POST", "sys/leases/renew", &renewal)
+                .await?
+                .must_be(200)?;
+            ensure(renewed.json()["lease_duration"] == 1200, || {
+                format!("{renewed:?}")
+            })?;
+            scenario.log("a service has a key that works");
 
-        // Resources that were added to the user later are deleted too.
-        let user = moto.users()?.pop().ok_or("no user")?;
-        let more = format!(
-            "iam = client('iam')\niam.create_login_profile(UserName='{user}', Password='Aa1!aaaaaaaaaa')\n\
+            // Resources that were added to the user later are deleted too.
+            let user = moto.users()?.pop().ok_or("no user")?;
+            let more = format!(
+                "iam = client('iam')\niam.create_login_profile(UserName='{user}', Password='Aa1!aaaaaaaaaa')\n\
              iam.create_access_key(UserName='{user}')"
-        );
-        moto.run(&moto.admin, &more)?;
-        let revoke = json!({ "token": token }).to_string();
-        http.ask("POST", "auth/token/revoke", &revoke)
-            .await?
-            .must_be(204)?;
-        until("AWS rejects the key", BOUND, async || {
-            ensure(!moto.lets_read(&own)?, || "it works".into())
-        })
-        .await?;
-        no_user_is_left(&moto).await?;
-        scenario.say("the key was revoked with the service's token");
+            );
+            moto.run(&moto.admin, &more)?;
+            let revoke = json!({ "token": token }).to_string();
+            http.request("POST", "auth/token/revoke", &revoke)
+                .await?
+                .must_be(204)?;
+            wait_until("AWS rejects the key", AWS_TIMEOUT, async || {
+                ensure(!moto.grants_read_access(&credentials)?, || {
+                    "it works".into()
+                })
+            })
+            .await?;
+            wait_for_no_users(&moto).await?;
+            scenario.log("the key was revoked with the service's token");
 
-        // A wrapped response does not reveal the credentials.
-        let headers = format!(
-            "x-vault-token: {}\r\nx-vault-wrap-ttl: 60\r\n",
-            cluster.root().expose()
-        );
-        let wrapped = http
-            .send("GET", "/v1/aws/creds/reader", &headers, "")
-            .await?
-            .must_be(200)?;
-        ensure(!wrapped.body.contains("secret_key"), || {
-            format!("{wrapped:?}")
-        })?;
-        let opener = json!({"token": wrapped.text("/wrap_info/token")?}).to_string();
-        let opened = http
-            .ask("POST", "sys/wrapping/unwrap", &opener)
-            .await?
-            .must_be(200)?;
-        let (own, lease) = key(&opened)?;
-        ensure(moto.lets_read(&own)?, || {
-            "the wrapped key doesn't work".into()
-        })?;
-        let revoke = json!({ "lease_id": lease }).to_string();
-        http.ask("POST", "sys/leases/revoke", &revoke)
-            .await?
-            .must_be(204)?;
-        ensure(!moto.lets_read(&own)? && moto.users()?.is_empty(), || {
-            "it is still there".into()
-        })?;
+            // A wrapped response does not reveal the credentials.
+            let headers = format!(
+                "x-vault-token: {}\r\nx-vault-wrap-ttl: 60\r\n",
+                cluster.root().expose()
+            );
+            let wrapped = http
+                .send("GET", "/v1/aws/creds/reader", &headers, "")
+                .await?
+                .must_be(200)?;
+            ensure(!wrapped.body.contains("secret_key"), || {
+                format!("{wrapped:?}")
+            })?;
+            let unwrap_body = json!({"token": wrapped.text("/wrap_info/token")?}).to_string();
+            let unwrapped = http
+                .request("POST", "sys/wrapping/unwrap", &unwrap_body)
+                .await?
+                .must_be(200)?;
+            let (credentials, lease) = parse_credentials(&unwrapped)?;
+            ensure(moto.grants_read_access(&credentials)?, || {
+                "the wrapped key doesn't work".into()
+            })?;
+            let revoke = json!({ "lease_id": lease }).to_string();
+            http.request("POST", "sys/leases/revoke", &revoke)
+                .await?
+                .must_be(204)?;
+            ensure(
+                !moto.grants_read_access(&credentials)? && moto.users()?.is_empty(),
+                || "it is still there".into(),
+            )?;
 
-        // POST also issues credentials, and unmounting revokes them.
-        let answer = http
-            .ask("POST", "aws/creds/reader", "{}")
-            .await?
-            .must_be(200)?;
-        let (own, _) = key(&answer)?;
-        http.ask("DELETE", "sys/mounts/aws", "")
-            .await?
-            .must_be(204)?;
-        ensure(!moto.lets_read(&own)? && moto.users()?.is_empty(), || {
-            "the mount left it".into()
-        })
-    });
+            // POST also issues credentials, and unmounting revokes them.
+            let response = http
+                .request("POST", "aws/creds/reader", "{}")
+                .await?
+                .must_be(200)?;
+            let (credentials, _) = parse_credentials(&response)?;
+            http.request("DELETE", "sys/mounts/aws", "")
+                .await?
+                .must_be(204)?;
+            ensure(
+                !moto.grants_read_access(&credentials)? && moto.users()?.is_empty(),
+                || "the mount left it".into(),
+            )
+        },
+    );
 }
 
 #[test]
 fn a_role_is_assumed_and_the_root_key_replaced() {
     run("aws::keys::a_role_is_assumed", async |scenario| {
         let (cluster, moto, mut http) = with_aws(scenario).await?;
-        let answer = http
-            .ask("POST", "aws/sts/session", r#"{"ttl":"20m"}"#)
+        let response = http
+            .request("POST", "aws/sts/session", r#"{"ttl":"20m"}"#)
             .await?
             .must_be(200)?;
-        let (own, lease) = key(&answer)?;
+        let (credentials, lease) = parse_credentials(&response)?;
         ensure(
-            answer.json()["lease_duration"] == 1200 && lease.starts_with("aws/sts/session/"),
-            || format!("{answer:?}"),
+            response.json()["lease_duration"] == 1200 && lease.starts_with("aws/sts/session/"),
+            || format!("{response:?}"),
         )?;
-        let who = moto.run(&own, "print(client('sts').get_caller_identity()['Arn'])")?;
+        let who = moto.run(
+            &credentials,
+            "print(client('sts').get_caller_identity()['Arn'])",
+        )?;
         ensure(who.contains("assumed-role/web/vault-root-session-"), || {
             who.clone()
         })?;
 
         // The CLI sends a request ID, so the response is saved once it is complete.
-        let shell = Shell::of(&cluster, 1, scenario.dir())?;
-        let read = shell.good(&["read", "-format=json", "aws/creds/reader"])?;
+        let shell = Shell::new(&cluster, 1, scenario.dir())?;
+        let read = shell.run_ok(&["read", "-format=json", "aws/creds/reader"])?;
         let read: serde_json::Value = serde_json::from_str(&read).map_err(text)?;
         let field = |name: &str| read["data"][name].as_str().unwrap_or_default().to_owned();
-        let own = AwsKey {
+        let credentials = AwsKey {
             id: field("access_key"),
             secret: field("secret_key"),
             token: String::new(),
         };
-        ensure(moto.lets_read(&own)?, || format!("it doesn't work: {read}"))?;
+        ensure(moto.grants_read_access(&credentials)?, || {
+            format!("it doesn't work: {read}")
+        })?;
         let token = [
             "write",
             "-field=security_token",
             "aws/sts/session",
             "ttl=15m",
         ];
-        ensure(!shell.good(&token)?.is_empty(), || "no token".into())?;
+        ensure(!shell.run_ok(&token)?.is_empty(), || "no token".into())?;
 
         let rotated = http
-            .ask("POST", "aws/config/rotate-root", "")
+            .request("POST", "aws/config/rotate-root", "")
             .await?
             .must_be(200)?;
         let new = rotated.text("/data/access_key")?;
@@ -148,31 +163,37 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             old.is_some_and(|old| old.contains("InvalidClientTokenId")),
             || "the old key works".into(),
         )?;
-        let (made, _) = key(&http
-            .ask("GET", "aws/creds/reader", "")
-            .await?
-            .must_be(200)?)?;
-        ensure(moto.lets_read(&made)?, || "credentials issued after the rotation do not work".into())?;
-        http.ask("POST", "aws/config/rotate-root", "")
+        let (issued, _) = parse_credentials(
+            &http
+                .request("GET", "aws/creds/reader", "")
+                .await?
+                .must_be(200)?,
+        )?;
+        ensure(moto.grants_read_access(&issued)?, || {
+            "credentials issued after the rotation do not work".into()
+        })?;
+        http.request("POST", "aws/config/rotate-root", "")
             .await?
             .must_be(200)?;
-        http.ask("POST", "sys/leases/revoke-prefix/aws", "")
+        http.request("POST", "sys/leases/revoke-prefix/aws", "")
             .await?
             .must_be(204)?;
         // Revocation used the current root key.
-        ensure(!moto.lets_read(&made)?, || "the revoked key still works".into())
+        ensure(!moto.grants_read_access(&issued)?, || {
+            "the revoked key still works".into()
+        })
     });
 }
 
 const RECIPE: &str = include_str!("../../../docs/aws.md");
 
 #[test]
-fn the_recipe_for_keys_of_aws_works() {
+fn aws_guide_works() {
     run("aws::keys::aws_guide_works", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         // The guide rotates the first user's key, so logins need a second user.
-        let made = moto.run(
+        let output = moto.run(
             &moto.admin,
             "
 iam, rights = client('iam'), {'Version': '2012-10-17', 'Statement': [{'Effect': 'Allow', 'Action': 'iam:*', 'Resource': '*'}]}
@@ -181,18 +202,18 @@ iam.put_user_policy(UserName='logins', PolicyName='all', PolicyDocument=json.dum
 key = iam.create_access_key(UserName='logins')['AccessKey']
 print(key['AccessKeyId'], key['SecretAccessKey'])",
         )?;
-        let (id, secret) = made.split_once(' ').ok_or("no key")?;
+        let (id, secret) = output.split_once(' ').ok_or("no key")?;
         let logins = AwsKey {
             id: id.to_owned(),
             secret: secret.to_owned(),
             token: String::new(),
         };
-        let places = format!(
+        let engine_settings = format!(
             "\"iam_endpoint\": \"{0}\", \"sts_endpoint\": \"{0}\", \"region\": \"eu-west-1\"",
             moto.url()
         );
         let signed = login::signed(&logins, "")?;
-        let endpoints = places.replace(", \"region\": \"eu-west-1\"", "");
+        let endpoints = engine_settings.replace(", \"region\": \"eu-west-1\"", "");
         let page = tenure_tests::redirect(
             RECIPE,
             &[
@@ -203,7 +224,7 @@ print(key['AccessKeyId'], key['SecretAccessKey'])",
                 ),
                 ("AKIAI44QH8DHBEXAMPLE", &logins.id),
                 ("je7MtGbClwBF/2Zp9Utk/h3yCo8nvbEXAMPLEKEY", &logins.secret),
-                ("\"region\": \"eu-west-1\"", &places),
+                ("\"region\": \"eu-west-1\"", &engine_settings),
                 ("\"sts_region\": \"\"", &endpoints),
                 (
                     "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess",
@@ -216,12 +237,12 @@ print(key['AccessKeyId'], key['SecretAccessKey'])",
                 ("{{headers}}", &signed),
             ],
         )?;
-        let known = recipes::follow(&cluster, &page).await?;
+        let variables = recipes::follow(&cluster, &page).await?;
         ensure(
-            known.contains_key("access_key") && known.contains_key("service"),
-            || format!("{:?}", known.keys()),
+            variables.contains_key("access_key") && variables.contains_key("service"),
+            || format!("{:?}", variables.keys()),
         )?;
         moto.admin = logins;
-        no_user_is_left(&moto).await
+        wait_for_no_users(&moto).await
     });
 }

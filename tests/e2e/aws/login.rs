@@ -38,21 +38,21 @@ pub fn signed(key: &AwsKey, server_id: &str) -> Outcome<String> {
     Ok(STANDARD.encode(json!(headers).to_string()))
 }
 
-async fn log_in(http: &mut Http, role: &str, headers: &str) -> Outcome<Answer> {
-    let proof = json!({
+async fn log_in(http: &mut Http, role: &str, headers: &str) -> Outcome<HttpResponse> {
+    let credentials = json!({
         "role": role,
         "iam_http_request_method": "POST",
         "iam_request_url": STANDARD.encode("https://sts.amazonaws.com/"),
         "iam_request_body": STANDARD.encode(BODY),
         "iam_request_headers": headers,
     });
-    http.with("")
-        .ask("POST", "auth/aws/login", &proof.to_string())
+    http.with_token("")
+        .request("POST", "auth/aws/login", &credentials.to_string())
         .await
 }
 
 #[test]
-fn users_and_roles_of_aws_log_in() {
+fn iam_users_and_roles_log_in() {
     run("aws::login::iam_users_and_roles_log_in", async |scenario| {
         let (cluster, moto, mut http) = with_aws(scenario).await?;
         let client = json!({
@@ -76,14 +76,17 @@ fn users_and_roles_of_aws_log_in() {
                 role("arn:aws:iam::123456789012:user/admin"),
             ),
         ] {
-            http.ask("POST", path, &data.to_string())
+            http.request("POST", path, &data.to_string())
                 .await?
                 .must_be(204)?;
         }
-        let session = http.ask("GET", "aws/sts/session", "").await?.must_be(200)?;
-        let (session, _) = key(&session)?;
+        let session = http
+            .request("GET", "aws/sts/session", "")
+            .await?
+            .must_be(200)?;
+        let (session, _) = parse_credentials(&session)?;
         let server = "vault.example.com";
-        let mut anybody = Http::to(&cluster, 0, "").await?;
+        let mut anonymous = Http::connect(&cluster, 0, "").await?;
         for (key, role, id, status) in [
             (&moto.admin, "admin", server, 200),
             (&moto.admin, "", server, 200),
@@ -93,20 +96,20 @@ fn users_and_roles_of_aws_log_in() {
             (&session, "apps", server, 200),
             (&session, "admin", server, 403),
         ] {
-            let answer = log_in(&mut anybody, role, &signed(key, id)?).await?;
-            ensure(answer.status == status, || {
-                format!("{role} {id}: {answer:?}")
+            let response = log_in(&mut anonymous, role, &signed(key, id)?).await?;
+            ensure(response.status == status, || {
+                format!("{role} {id}: {response:?}")
             })?;
         }
         let forged = AwsKey {
             secret: "guessed".to_owned(),
             ..moto.admin.clone()
         };
-        let refused = log_in(&mut anybody, "admin", &signed(&forged, server)?).await?;
-        ensure(refused.status == 403, || format!("{refused:?}"))?;
+        let rejected = log_in(&mut anonymous, "admin", &signed(&forged, server)?).await?;
+        ensure(rejected.status == 403, || format!("{rejected:?}"))?;
 
         // The CLI signs the request itself.
-        let mut shell = Shell::of(&cluster, 1, scenario.dir())?;
+        let mut shell = Shell::new(&cluster, 1, scenario.dir())?;
         shell.token.clear();
         let mut command = shell.command(&[
             "login",
@@ -121,26 +124,26 @@ fn users_and_roles_of_aws_log_in() {
         let output = run_with_input(&mut command, "")?;
         let token = String::from_utf8_lossy(&output.stdout).into_owned();
         ensure(token.starts_with("hvs."), || format!("{output:?}"))?;
-        let own = anybody
-            .with(token.trim())
-            .ask("GET", "auth/token/lookup-self", "")
+        let own = anonymous
+            .with_token(token.trim())
+            .request("GET", "auth/token/lookup-self", "")
             .await?;
         let own = own.must_be(200)?;
-        let shown = own.json();
+        let json = own.json();
         ensure(
-            shown["data"]["meta"]["canonical_arn"] == "arn:aws:iam::123456789012:user/admin"
-                && shown["data"]["path"] == "auth/aws/login",
+            json["data"]["meta"]["canonical_arn"] == "arn:aws:iam::123456789012:user/admin"
+                && json["data"]["path"] == "auth/aws/login",
             || format!("{own:?}"),
         )?;
-        anybody
-            .ask("POST", "auth/token/renew-self", "{}")
+        anonymous
+            .request("POST", "auth/token/renew-self", "{}")
             .await?
             .must_be(200)?;
-        http.ask("DELETE", "auth/aws/role/admin", "")
+        http.request("DELETE", "auth/aws/role/admin", "")
             .await?
             .must_be(204)?;
-        anybody
-            .ask("POST", "auth/token/renew-self", "{}")
+        anonymous
+            .request("POST", "auth/token/renew-self", "{}")
             .await?
             .must_be(400)
             .map(drop)

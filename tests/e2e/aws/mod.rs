@@ -1,7 +1,7 @@
 //! Dynamic AWS credentials, IAM logins and the KMS seal, tested against moto, which enforces
 //! signatures and policies.
 
-mod broken_off;
+mod interrupted;
 mod keys;
 mod login;
 mod seal;
@@ -11,33 +11,33 @@ use std::time::Duration;
 use serde_json::json;
 use tenure_tests::Scenario;
 use tenure_tests::moto::{AwsKey, Moto};
-use tenure_tests::server_cluster::{Outcome, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, wait_until};
 
-use crate::http_client::{Answer, Http};
-use crate::{ensure, three};
+use crate::http_client::{Http, HttpResponse};
+use crate::{ensure, three_nodes};
 
 /// The timeout for operations that involve moto.
-const BOUND: Duration = Duration::from_secs(60);
+const AWS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Extracts the credentials and the lease ID from a response.
-fn key(answer: &Answer) -> Outcome<(AwsKey, String)> {
-    let token = answer.text("/data/security_token");
+fn parse_credentials(response: &HttpResponse) -> Outcome<(AwsKey, String)> {
+    let token = response.text("/data/security_token");
     let key = AwsKey {
-        id: answer.text("/data/access_key")?,
-        secret: answer.text("/data/secret_key")?,
+        id: response.text("/data/access_key")?,
+        secret: response.text("/data/secret_key")?,
         token: token.unwrap_or_default(),
     };
-    Ok((key, answer.text("/lease_id")?))
+    Ok((key, response.text("/lease_id")?))
 }
 
 /// Starts three nodes with the AWS engine configured for moto. The role `reader` creates IAM users
 /// that can list buckets, and `session` assumes an IAM role.
 async fn with_aws(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
     let moto = Moto::start(&scenario.logs())?;
-    scenario.say("moto is up");
-    let mut cluster = three(scenario).await?;
+    scenario.log("moto is up");
+    let mut cluster = three_nodes(scenario).await?;
     let (standby, root) = (cluster.standby().await?, cluster.root());
-    let mut http = Http::to(&cluster, standby, root.expose()).await?;
+    let mut http = Http::connect(&cluster, standby, root.expose()).await?;
     let config = json!({
         "access_key": moto.admin.id,
         "secret_key": moto.admin.secret,
@@ -68,15 +68,15 @@ async fn with_aws(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
         ("aws/roles/session", session),
         ("aws/config/root", config),
     ] {
-        http.ask("POST", path, &data.to_string())
+        http.request("POST", path, &data.to_string())
             .await?
             .must_be(204)?;
     }
     Ok((cluster, moto, http))
 }
 
-async fn no_user_is_left(moto: &Moto) -> Outcome<()> {
-    until("no user is left", BOUND, async || {
+async fn wait_for_no_users(moto: &Moto) -> Outcome<()> {
+    wait_until("no user is left", AWS_TIMEOUT, async || {
         let users = moto.users()?;
         ensure(users.is_empty(), || format!("{users:?}"))
     })

@@ -10,7 +10,7 @@ const PAGE: &str = include_str!("../../../docs/aws.md");
 
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
 #[test]
-fn nodes_open_themselves_by_kms() {
+fn nodes_auto_unseal_with_kms() {
     run("aws::seal::nodes_auto_unseal_with_kms", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
         let mut options = ServerOptions::new(3)?;
@@ -29,8 +29,8 @@ fn nodes_open_themselves_by_kms() {
             format!("AWS_KMS_ENDPOINT={}", moto.url()),
         ];
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
-        auto_unseal::found(&mut cluster).await?;
-        scenario.say("three nodes unsealed themselves");
+        auto_unseal::init_auto_unsealed(&mut cluster).await?;
+        scenario.log("three nodes unsealed themselves");
         moto.process.pause();
         for node in &mut cluster.nodes {
             node.kill();

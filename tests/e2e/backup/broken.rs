@@ -5,24 +5,24 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use tenure_client::{Client, Code};
-use tenure_tests::server_cluster::{Outcome, SOON, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
-use super::{keep, records, restore, save, state};
-use crate::{ensure, run, text, three};
+use super::{put_cubbyhole, records, restore, save, state};
+use crate::{ensure, run, text, three_nodes};
 
 #[test]
-fn what_is_not_a_whole_snapshot_changes_nothing() {
+fn damaged_snapshot_changes_nothing() {
     run(
-        "backup::broken::damaged_snapshot_changes_nothing",
+        "backup::broken::damaged_snapshot_changes",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
-            keep(&root, "x", "before").await?;
+            put_cubbyhole(&root, "x", "before").await?;
             let file = save(&root).await?;
-            keep(&root, "x", "after").await?;
+            put_cubbyhole(&root, "x", "after").await?;
             let before = state(&root).await?;
 
-            let with = |at: usize, bits: u8| {
+            let flip_bits = |at: usize, bits: u8| {
                 let mut bad = file.clone();
                 bad[at] ^= bits;
                 bad
@@ -38,7 +38,7 @@ fn what_is_not_a_whole_snapshot_changes_nothing() {
                     "DAMAGED_SNAPSHOT",
                 ),
                 ("half", file[..middle].to_vec(), "DAMAGED_SNAPSHOT"),
-                ("a flipped bit", with(middle, 1), "DAMAGED_SNAPSHOT"),
+                ("a flipped bit", flip_bits(middle, 1), "DAMAGED_SNAPSHOT"),
                 ("more", [file.as_slice(), b"x"].concat(), "DAMAGED_SNAPSHOT"),
                 (
                     "an archive of a peer",
@@ -53,13 +53,13 @@ fn what_is_not_a_whole_snapshot_changes_nothing() {
                 ("newer", newer, "NEWER_SNAPSHOT"),
             ];
             let active = cluster.wait_active().await?;
-            for (what, bad, reason) in cases {
+            for (label, bad, reason) in cases {
                 for through in [active, (active + 1) % 3] {
                     for force in [false, true] {
-                        let refused = restore(&cluster.root_at(through)?, &bad, force).await;
-                        let refused = refused.err().ok_or(format!("{what} was restored"))?;
-                        ensure(refused.reason() == Some(reason), || {
-                            format!("{what}: {refused}")
+                        let rejected = restore(&cluster.root_at(through)?, &bad, force).await;
+                        let rejected = rejected.err().ok_or(format!("{label} was restored"))?;
+                        ensure(rejected.reason() == Some(reason), || {
+                            format!("{label}: {rejected}")
                         })?;
                     }
                 }
@@ -74,28 +74,31 @@ fn what_is_not_a_whole_snapshot_changes_nothing() {
 }
 
 /// A reader that blocks at the end of its data until the test signals it.
-struct Slow {
+struct StallingReader {
     first: std::io::Cursor<Vec<u8>>,
-    go_on: mpsc::Receiver<()>,
+    resume: mpsc::Receiver<()>,
 }
 
-impl Read for Slow {
+impl Read for StallingReader {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let length = self.first.read(buffer)?;
         if length == 0 {
-            let _ = self.go_on.recv_timeout(SOON);
+            let _ = self.resume.recv_timeout(WAIT_TIMEOUT);
         }
         Ok(length)
     }
 }
 
 /// Starts a restore that stalls before the last byte of the file.
-fn begin(client: Client, file: &[u8]) -> (tokio::task::JoinHandle<Outcome<()>>, mpsc::Sender<()>) {
-    let (go_on, wait) = mpsc::channel();
+fn start_stalled_restore(
+    client: Client,
+    file: &[u8],
+) -> (tokio::task::JoinHandle<Outcome<()>>, mpsc::Sender<()>) {
+    let (resume, wait) = mpsc::channel();
     let most = file[..file.len() - 1].to_vec();
-    let slow = std::sync::Mutex::new(Some(Slow {
+    let slow = std::sync::Mutex::new(Some(StallingReader {
         first: std::io::Cursor::new(most),
-        go_on: wait,
+        resume: wait,
     }));
     let open = move || {
         let mut slow = slow.lock().map_err(|_| std::io::Error::other("poisoned"))?;
@@ -107,29 +110,29 @@ fn begin(client: Client, file: &[u8]) -> (tokio::task::JoinHandle<Outcome<()>>, 
         client.restore_snapshot(false, open).await.map_err(text)?;
         Ok(())
     });
-    (task, go_on)
+    (task, resume)
 }
 
 /// A restore is interrupted by the client disconnecting, and then by the active node dying. Only
 /// one restore runs at a time, and another can start right after an interruption.
 #[test]
-fn a_restore_that_breaks_off_changes_nothing() {
+fn interrupted_restore_changes_nothing() {
     run(
-        "backup::broken::interrupted_restore_changes_nothing",
+        "backup::broken::interrupted_restore_changes",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
             // Make the snapshot larger than one chunk.
             super::fill(&root, 12).await?;
             let file = save(&root).await?;
             ensure(file.len() > 2 << 20, || format!("{} bytes", file.len()))?;
-            keep(&root, "x", "after").await?;
+            put_cubbyhole(&root, "x", "after").await?;
             let before = state(&root).await?;
 
             let active = cluster.wait_active().await?;
             for through in [active, (active + 1) % 3] {
-                let (task, _go_on) = begin(cluster.root_at(through)?, &file);
-                until("a second restore is rejected", SOON, async || {
+                let (task, _resume) = start_stalled_restore(cluster.root_at(through)?, &file);
+                wait_until("a second restore is rejected", WAIT_TIMEOUT, async || {
                     let once = root.with_retry_window(Duration::ZERO);
                     let second = restore(&once, b"", false).await;
                     let error = second.err().ok_or("an empty snapshot was restored")?;
@@ -138,7 +141,7 @@ fn a_restore_that_breaks_off_changes_nothing() {
                 })
                 .await?;
                 task.abort();
-                until("a new restore can start", SOON, async || {
+                wait_until("a new restore can start", WAIT_TIMEOUT, async || {
                     let next = restore(&root, b"", false).await;
                     let error = next.err().ok_or("an empty snapshot was restored")?;
                     ensure(error.reason() == Some("DAMAGED_SNAPSHOT"), || text(&error))
@@ -147,24 +150,24 @@ fn a_restore_that_breaks_off_changes_nothing() {
             }
             ensure(state(&root).await? == before, || "changed".into())?;
 
-            let (task, go_on) = begin(cluster.root_at(active)?, &file);
-            until("the restore is in progress", SOON, async || {
+            let (task, resume) = start_stalled_restore(cluster.root_at(active)?, &file);
+            wait_until("the restore is in progress", WAIT_TIMEOUT, async || {
                 let error = restore(&root.with_retry_window(Duration::ZERO), b"", false).await;
                 let error = error.err().ok_or("an empty snapshot was restored")?;
                 ensure(error.reason() == Some("RESTORE_UNDER_WAY"), || text(&error))
             })
             .await?;
             cluster.node_mut(active)?.kill();
-            drop(go_on);
+            drop(resume);
             ensure(task.await.map_err(text)?.is_err(), || {
                 "it was restored".into()
             })?;
-            cluster.wait_active_but(&[active]).await?;
+            cluster.wait_active_except(&[active]).await?;
             ensure(state(&root).await? == before, || "changed".into())?;
             restore(&root, &file, false).await.map_err(text)?;
             cluster.restart(active).await?;
             cluster.unseal(active).await?;
-            cluster.wait_complete().await?;
+            cluster.wait_converged().await?;
             for index in 0..3 {
                 let now = state(&cluster.root_at(index)?).await?;
                 ensure(now == records(&file)?, || format!("node {index}"))?;

@@ -3,10 +3,14 @@
 
 use tenure_client::proto::GrantLeaseRequest;
 use tenure_client::{Code, Error, Secret};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
-use super::{keep, kept, records, restore, save, state};
-use crate::{ensure, keys, make, run, seconds, start, streams, text, three, wish};
+use super::{get_cubbyhole, put_cubbyhole, records, restore, save, state};
+use crate::{
+    create_token, ensure, keys, run, seconds, start, streams, text, three_nodes, token_request,
+};
 
 /// Key prefixes of the tables with pending revocation cleanup: the tombstones and the queue.
 const PENDING: [[u8; 2]; 2] = [[2, 19], [2, 53]];
@@ -22,15 +26,19 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     let root = cluster.client()?;
     let mut live = Vec::new();
     for n in 0..12 {
-        let (token, _) = make(&root, wish(&format!("ledger-{n}"))).await?;
+        let (token, _) = create_token(&root, token_request(&format!("ledger-{n}"))).await?;
         live.push(token);
     }
-    let (revoked, _) = make(&root, wish("revoked")).await?;
-    let (child, _) = make(&cluster.node(0)?.client_of(&revoked), wish("child")).await?;
-    cluster.node(0)?.accepts(&child).await?;
+    let (revoked, _) = create_token(&root, token_request("revoked")).await?;
+    let (child, _) = create_token(
+        &cluster.node(0)?.client_with_token(&revoked),
+        token_request("child"),
+    )
+    .await?;
+    cluster.node(0)?.ensure_accepts(&child).await?;
     root.revoke_token(&revoked).await.map_err(text)?;
     // Pending cleanup would continue after the restore, and change the state before it is compared.
-    until("the revoked tree is cleaned up", SOON, async || {
+    wait_until("the revoked tree is cleaned up", WAIT_TIMEOUT, async || {
         let now = state(&root).await?;
         let is_pending = now
             .keys()
@@ -47,7 +55,7 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     let granted = root.grant_lease(request).await.map_err(text)?;
     let policy = r#"path "ledger/*" { capabilities = ["read"] }"#;
     root.write_policy("ledger", policy).await.map_err(text)?;
-    keep(&root, "ledger", "before").await?;
+    put_cubbyhole(&root, "ledger", "before").await?;
     Ok(Ledger {
         live,
         revoked,
@@ -63,15 +71,15 @@ fn a_restore_is_exact_on_every_node() {
     run(
         "backup::exact::a_restore_is_exact_on_every_node",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let ledger = write_ledger(&cluster).await?;
             let standby = cluster.standby().await?;
             let file = save(&cluster.root_at(standby)?).await?;
             let saved = records(&file)?;
 
             let root = cluster.client()?;
-            let (later, _) = make(&root, wish("later")).await?;
-            keep(&root, "ledger", "after").await?;
+            let (later, _) = create_token(&root, token_request("later")).await?;
+            put_cubbyhole(&root, "ledger", "after").await?;
             root.delete_policy("ledger").await.map_err(text)?;
             root.revoke_lease(&ledger.lease).await.map_err(text)?;
             root.revoke_token(&ledger.live[0]).await.map_err(text)?;
@@ -79,23 +87,25 @@ fn a_restore_is_exact_on_every_node() {
 
             let active = cluster.wait_active().await?;
             let through = (active + 1) % 3;
-            let away = (active + 2) % 3;
-            cluster.node_mut(away)?.kill();
+            let killed = (active + 2) % 3;
+            cluster.node_mut(killed)?.kill();
             let restored = restore(&cluster.root_at(through)?, &file, false).await;
             let restored = restored.map_err(text)?;
             ensure(restored.revision > restored.snapshot_revision, || {
                 format!("{restored:?}")
             })?;
-            scenario.say(format!("{restored:?}"));
-            cluster.wait_active_but(&[away]).await?;
-            is_the_saved_one(&cluster, &[active, through], &ledger, &later).await?;
-            cluster.restart(away).await?;
-            cluster.unseal(away).await?;
-            cluster.wait_complete().await?;
-            is_the_saved_one(&cluster, &[0, 1, 2], &ledger, &later).await?;
+            scenario.log(format!("{restored:?}"));
+            cluster.wait_active_except(&[killed]).await?;
+            check_restored_state(&cluster, &[active, through], &ledger, &later).await?;
+            cluster.restart(killed).await?;
+            cluster.unseal(killed).await?;
+            cluster.wait_converged().await?;
+            check_restored_state(&cluster, &[0, 1, 2], &ledger, &later).await?;
             for index in 0..3 {
                 let now = state(&cluster.root_at(index)?).await?;
-                ensure(now == saved, || format!("node {index} has a different state"))?;
+                ensure(now == saved, || {
+                    format!("node {index} has a different state")
+                })?;
             }
 
             let after = cluster.members().await?;
@@ -118,18 +128,18 @@ fn a_restore_is_exact_on_every_node() {
             ensure(after.expiration_held_since.is_some(), || "not held".into())?;
             // The cluster keeps working: a new write reaches all nodes and survives a leader
             // change.
-            let (new, _) = make(&cluster.client()?, wish("new")).await?;
+            let (new, _) = create_token(&cluster.client()?, token_request("new")).await?;
             cluster.client()?.step_down().await.map_err(text)?;
             cluster.wait_active().await?;
             for node in &cluster.nodes {
-                node.accepts(&new).await?;
+                node.ensure_accepts(&new).await?;
             }
             Ok(())
         },
     );
 }
 
-async fn is_the_saved_one(
+async fn check_restored_state(
     cluster: &ServerCluster,
     indexes: &[usize],
     ledger: &Ledger,
@@ -138,11 +148,11 @@ async fn is_the_saved_one(
     for &index in indexes {
         let (node, root) = (cluster.node(index)?, cluster.root_at(index)?);
         for token in &ledger.live {
-            node.accepts(token).await?;
+            node.ensure_accepts(token).await?;
         }
-        node.refuses(later).await?;
-        node.refuses(&ledger.revoked).await?;
-        let value = kept(&root, "ledger").await?;
+        node.ensure_rejects(later).await?;
+        node.ensure_rejects(&ledger.revoked).await?;
+        let value = get_cubbyhole(&root, "ledger").await?;
         ensure(value.contains("before"), || {
             format!("node {index}: {value}")
         })?;
@@ -155,32 +165,32 @@ async fn is_the_saved_one(
 /// Another cluster's snapshot is rejected. Forcing the restore seals the nodes, which then unseal
 /// with the source cluster's shares, also after a restart.
 #[test]
-fn a_snapshot_under_other_keys_seals_by_force_alone() {
+fn foreign_snapshot_requires_force_and_seals() {
     run(
-        "backup::exact::foreign_snapshot_requires_force_and_seals",
+        "backup::exact::foreign_snapshot_requires",
         async |scenario| {
             let (dir, logs) = (scenario.dir().join("other"), scenario.logs().join("other"));
             let other = ServerCluster::start(&dir, &logs, ServerOptions::new(1)?).await?;
             // Raise the source's revisions far above those of the target cluster.
             for n in 0..200 {
-                keep(&other.client()?, &format!("many/{n}"), "x").await?;
+                put_cubbyhole(&other.client()?, &format!("many/{n}"), "x").await?;
             }
-            let (theirs, _) = make(&other.client()?, Default::default()).await?;
+            let (theirs, _) = create_token(&other.client()?, Default::default()).await?;
             let file = save(&other.client()?).await?;
             // The source advances past the snapshot, to a revision that a watcher could have seen.
-            streams::granted(&other.client()?, "there", 3600).await?;
-            let there = (other.client()?.list_leases("there", 0, "").await).map_err(text)?;
+            streams::grant_lease(&other.client()?, "there", 3600).await?;
+            let source_list = (other.client()?.list_leases("there", 0, "").await).map_err(text)?;
 
             let mut cluster = start(scenario, ServerOptions::new(3)?).await?;
-            let (ours, _) = make(&cluster.client()?, wish("ours")).await?;
+            let (ours, _) = create_token(&cluster.client()?, token_request("ours")).await?;
             let before = state(&cluster.client()?).await?;
-            let refused = restore(&cluster.client()?, &file, false).await;
-            let refused = refused.err().ok_or("it was restored")?;
-            ensure(refused.reason() == Some("KEYRING_MISMATCH"), || {
-                text(&refused)
+            let rejected = restore(&cluster.client()?, &file, false).await;
+            let rejected = rejected.err().ok_or("it was restored")?;
+            ensure(rejected.reason() == Some("KEYRING_MISMATCH"), || {
+                text(&rejected)
             })?;
-            ensure(refused.code() == Code::FailedPrecondition, || {
-                text(&refused)
+            ensure(rejected.code() == Code::FailedPrecondition, || {
+                text(&rejected)
             })?;
             ensure(state(&cluster.client()?).await? == before, || {
                 "changed".into()
@@ -189,7 +199,7 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
             let restored = restore(&cluster.client()?, &file, true).await;
             let restored = restored.map_err(text)?;
             for node in &cluster.nodes {
-                until("it is sealed", SOON, async || {
+                wait_until("it is sealed", WAIT_TIMEOUT, async || {
                     let status = node.status().await.map_err(text)?;
                     ensure(status.sealed, || "still unsealed".into())
                 })
@@ -203,25 +213,27 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
             }
             cluster.wait_active().await?;
             for node in &cluster.nodes {
-                node.accepts(&theirs).await?;
-                node.refuses(&ours).await?;
+                node.ensure_accepts(&theirs).await?;
+                node.ensure_rejects(&ours).await?;
             }
-            let root = cluster.node(1)?.client_of(&other.root());
+            let root = cluster.node(1)?.client_with_token(&other.root());
             let now = state(&root).await?;
-            ensure(now == records(&file)?, || "the state differs from the snapshot".into())?;
+            ensure(now == records(&file)?, || {
+                "the state differs from the snapshot".into()
+            })?;
             // No watch can resume from an earlier revision of either cluster.
-            for start in [1, there.revision + 1, restored.revision, u64::MAX] {
+            for start in [1, source_list.revision + 1, restored.revision, u64::MAX] {
                 let error = streams::watch(&root, "", Some(start)).next().await.err();
                 ensure(error.as_ref().is_some_and(Error::is_compacted), || {
                     format!("{start}: {error:?}")
                 })?;
             }
             let mut after = streams::watch(&root, "after", Some(restored.revision + 1));
-            let first = streams::granted(&root, "after", 3600).await?;
-            let seen = streams::shorts(&streams::events(&mut after, 1).await?);
+            let first = streams::grant_lease(&root, "after", 3600).await?;
+            let seen = streams::summaries(&streams::events(&mut after, 1).await?);
             ensure(seen == [format!("granted {first}")], || format!("{seen:?}"))?;
-            let (new, _) = make(&root, Default::default()).await?;
-            cluster.node(2)?.accepts(&new).await?;
+            let (new, _) = create_token(&root, Default::default()).await?;
+            cluster.node(2)?.ensure_accepts(&new).await?;
             let status = root.cluster_status().await.map_err(text)?;
             ensure(status.members.len() == 3, || format!("{status:?}"))?;
             ensure(restored.revision > restored.snapshot_revision, || {
@@ -235,28 +247,28 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
 /// fully caught up. A snapshot from before a rekey would restore the old shares, so it requires
 /// force, although its keyring is related to the current one.
 #[test]
-fn what_a_restore_takes_back_is_not_passed_over() {
+fn rollback_by_a_restore_is_never_silent() {
     run(
-        "backup::exact::rollback_by_a_restore_is_never_silent",
+        "backup::exact::rollback_by_a_restore_is",
         async |scenario| {
             let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
             let root = cluster.client()?;
-            streams::granted(&root, "told/kept", 3600).await?;
+            streams::grant_lease(&root, "told/kept", 3600).await?;
             let file = save(&root).await?;
-            let mut watch = streams::opened(streams::watch(&root, "told", None)).await?;
-            streams::granted(&root, "told/taken-back", 3600).await?;
+            let mut watch = streams::open_watch(streams::watch(&root, "told", None)).await?;
+            streams::grant_lease(&root, "told/taken-back", 3600).await?;
             streams::events(&mut watch, 1).await?;
             restore(&root, &file, false).await.map_err(text)?;
-            let error = streams::end_of(&mut watch, SOON).await?;
+            let error = streams::wait_for_close(&mut watch, WAIT_TIMEOUT).await?;
             ensure(error.is_compacted(), || text(&error))?;
 
             cluster.wait_active().await?;
             let old = cluster.keys()?.clone();
             keys::rekey(&root, &old, 4, 2).await?;
-            let refused = restore(&root, &file, false).await.err();
-            let refused = refused.ok_or("the old shares were restored without force")?;
-            ensure(refused.reason() == Some("KEYRING_MISMATCH"), || {
-                text(&refused)
+            let rejection = restore(&root, &file, false).await.err();
+            let rejection = rejection.ok_or("the old shares were restored without force")?;
+            ensure(rejection.reason() == Some("KEYRING_MISMATCH"), || {
+                text(&rejection)
             })?;
             restore(&root, &file, true).await.map_err(text)?;
             cluster.restart(0).await?;

@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use tenure_client::proto::GrantLeaseRequest;
-use tenure_tests::server_cluster::{Outcome, SOON, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::{Record, restore, save, state};
-use crate::{ensure, make, run, seconds, text, three, wish};
+use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
 
 /// Plaintext key prefixes of the lease and token tables.
 const LEASES: [u8; 2] = [2, 23];
 const TOKENS: [u8; 2] = [2, 16];
 /// Longer than cleanup would take if it were not held.
-const WHILE: Duration = Duration::from_secs(3);
+const CLEANUP_WAIT: Duration = Duration::from_secs(3);
 
 fn rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2]) -> usize {
     state.keys().filter(|key| key.starts_with(&table)).count()
@@ -22,11 +22,11 @@ fn rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2]) -> 
 /// A lease and a token expire between save and restore. Their records are restored but rejected,
 /// and remain across a leader change until expiration is resumed.
 #[test]
-fn what_has_ended_stays_until_it_is_resumed() {
+fn expired_records_remain_until_expiration_resumes() {
     run(
-        "backup::held::expired_records_remain_until_expiration_resumes",
+        "backup::held::expired_records_remain_until",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
             let request = GrantLeaseRequest {
                 path: "held/one".to_owned(),
@@ -34,12 +34,12 @@ fn what_has_ended_stays_until_it_is_resumed() {
                 ..GrantLeaseRequest::default()
             };
             let id = root.grant_lease(request).await.map_err(text)?.lease_id;
-            let mut short = wish("short");
+            let mut short = token_request("short");
             short.ttl = seconds(3);
-            let (token, _) = make(&root, short).await?;
+            let (token, _) = create_token(&root, short).await?;
             let file = save(&root).await?;
             let saved = super::records(&file)?;
-            until("both are cleaned up", SOON, async || {
+            wait_until("both are cleaned up", WAIT_TIMEOUT, async || {
                 let now = state(&root).await?;
                 ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "lease".into())?;
                 ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "token".into())
@@ -48,9 +48,9 @@ fn what_has_ended_stays_until_it_is_resumed() {
 
             restore(&root, &file, false).await.map_err(text)?;
             cluster.wait_active().await?;
-            let refused = async || -> Outcome<()> {
+            let check_rejected = async || -> Outcome<()> {
                 for index in 0..3 {
-                    cluster.node(index)?.refuses(&token).await?;
+                    cluster.node(index)?.ensure_rejects(&token).await?;
                     let found = cluster.root_at(index)?.lookup_lease(&id).await;
                     let reason = found.err().and_then(|e| e.reason().map(str::to_owned));
                     ensure(reason.as_deref() == Some("LEASE_NOT_FOUND"), || {
@@ -59,13 +59,13 @@ fn what_has_ended_stays_until_it_is_resumed() {
                 }
                 Ok(())
             };
-            refused().await?;
+            check_rejected().await?;
             root.step_down().await.map_err(text)?;
-            tokio::time::sleep(WHILE).await;
+            tokio::time::sleep(CLEANUP_WAIT).await;
             ensure(state(&root).await? == saved, || {
                 "records were cleaned up during the hold".into()
             })?;
-            refused().await?;
+            check_rejected().await?;
             for node in &cluster.nodes {
                 let status = node.status().await.map_err(text)?;
                 let held = status.ha.is_some_and(|ha| ha.expiration_held);
@@ -75,7 +75,7 @@ fn what_has_ended_stays_until_it_is_resumed() {
             // Background work that deletes nothing continues: a new quota counts existing leases.
             let quota = root.write_lease_count("held", "held", 10).await;
             quota.map_err(text)?;
-            until("the quota has counted", SOON, async || {
+            wait_until("the quota has counted", WAIT_TIMEOUT, async || {
                 let quota = root.read_lease_count("held").await.map_err(text)?;
                 ensure(!quota.counting, || format!("{quota:?}"))
             })
@@ -84,7 +84,7 @@ fn what_has_ended_stays_until_it_is_resumed() {
             let active = cluster.wait_active().await?;
             let through = cluster.root_at((active + 1) % 3)?;
             through.resume_expiration().await.map_err(text)?;
-            until("both are cleaned up", SOON, async || {
+            wait_until("both are cleaned up", WAIT_TIMEOUT, async || {
                 let now = state(&root).await?;
                 ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "lease".into())?;
                 ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "token".into())

@@ -4,15 +4,15 @@
 mod broken;
 mod exact;
 mod held;
+mod interfaces;
 mod seals;
-mod ways;
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
 
 use tenure_client::proto::{MountRequest, RestoreSnapshotResponse, WriteRequest};
 use tenure_client::{Client, Error};
-use tenure_server::backup::{Decoder, Part, Unpacker};
+use tenure_server::backup::{BackupFrame, Decoder, Unpacker};
 use tenure_tests::server_cluster::Outcome;
 
 use crate::text;
@@ -29,8 +29,8 @@ const RESTORE_MARK: [u8; 2] = [2, 64];
 pub async fn save(client: &Client) -> Outcome<Vec<u8>> {
     let mut snapshot = client.save_snapshot().await.map_err(text)?;
     let mut file = Vec::new();
-    while let Some(piece) = snapshot.piece().await.map_err(text)? {
-        file.extend_from_slice(piece.as_ref());
+    while let Some(chunk) = snapshot.next_chunk().await.map_err(text)? {
+        file.extend_from_slice(chunk.as_ref());
     }
     Ok(file)
 }
@@ -50,13 +50,13 @@ pub async fn restore(
 fn records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     unpacker.push(file);
-    while let Some(piece) = unpacker.piece().map_err(text)? {
-        decoder.push(&piece);
+    while let Some(chunk) = unpacker.next_chunk().map_err(text)? {
+        decoder.push(&chunk);
     }
     unpacker.finish().map_err(text)?;
     let mut found = BTreeMap::new();
-    while let Some(part) = decoder.part().map_err(text)? {
-        let Part::Records(records) = part else {
+    while let Some(part) = decoder.next_frame().map_err(text)? {
+        let BackupFrame::Records(records) = part else {
             continue;
         };
         for row in records {
@@ -76,7 +76,7 @@ async fn state(client: &Client) -> Outcome<BTreeMap<Vec<u8>, Record>> {
 }
 
 /// Writes a secret to the cubbyhole of the client's token.
-async fn keep(client: &Client, path: &str, value: &str) -> Outcome<()> {
+async fn put_cubbyhole(client: &Client, path: &str, value: &str) -> Outcome<()> {
     let request = WriteRequest {
         path: format!("cubbyhole/{path}"),
         data: format!(r#"{{"value":"{value}"}}"#).into_bytes(),
@@ -107,7 +107,7 @@ pub async fn fill(client: &Client, count: usize) -> Outcome<()> {
 }
 
 /// Reads a secret from the cubbyhole of the client's token.
-async fn kept(client: &Client, path: &str) -> Outcome<String> {
+async fn get_cubbyhole(client: &Client, path: &str) -> Outcome<String> {
     let path = format!("cubbyhole/{path}");
     let found = client.read(&path, b"").await.map_err(text)?;
     String::from_utf8(found.data).map_err(text)

@@ -3,10 +3,12 @@
 use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
 use tenure_client::{Code, Health};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
 use super::{restore, save, state};
-use crate::auto_unseal::{found, log_of};
+use crate::auto_unseal::{first_node_log, init_auto_unsealed};
 use crate::{ensure, run, text};
 
 /// Returns a static seal stanza. Each key has the ID `key-N` and consists of the byte N.
@@ -32,7 +34,7 @@ async fn start_with_key(scenario: &Scenario, key: u8) -> Outcome<ServerCluster> 
     let name = format!("key-{key}");
     let (dir, logs) = (scenario.dir().join(&name), scenario.logs().join(&name));
     let mut cluster = ServerCluster::spawn(&dir, &logs, options).await?;
-    found(&mut cluster).await?;
+    init_auto_unsealed(&mut cluster).await?;
     Ok(cluster)
 }
 
@@ -68,23 +70,23 @@ fn a_snapshot_of_another_seal_is_rejected() {
             let shamir = ServerCluster::start(scenario.dir(), &scenario.logs(), options).await?;
             let source = start_with_key(scenario, 1).await?;
             let mut target = start_with_key(scenario, 2).await?;
-            let (of_shamir, of_source) = (
+            let (shamir_snapshot, source_snapshot) = (
                 save(&shamir.client()?).await?,
                 save(&source.client()?).await?,
             );
             let message = r#"seal "shamir" but this cluster uses seal "static""#;
-            expect_rejected(&target, &of_shamir, message).await?;
+            expect_rejected(&target, &shamir_snapshot, message).await?;
             let message = r#"seal "static" but this cluster uses seal "shamir""#;
-            expect_rejected(&shamir, &of_source, message).await?;
-            expect_rejected(&target, &of_source, "cannot decrypt the root key").await?;
+            expect_rejected(&shamir, &source_snapshot, message).await?;
+            expect_rejected(&target, &source_snapshot, "cannot decrypt the root key").await?;
 
-            scenario.say("with access to the snapshot's key, the restore succeeds");
+            scenario.log("with access to the snapshot's key, the restore succeeds");
             restart_with(&mut target, static_seal(2, Some(1))).await?;
-            restore(&target.client()?, &of_source, true)
+            restore(&target.client()?, &source_snapshot, true)
                 .await
                 .map_err(text)?;
-            let client = target.node(0)?.client_of(&source.root());
-            until("the restored state is served", SOON, async || {
+            let client = target.node(0)?.client_with_token(&source.root());
+            wait_until("the restored state is served", WAIT_TIMEOUT, async || {
                 client.lookup_self().await.map(drop).map_err(text)
             })
             .await
@@ -94,31 +96,35 @@ fn a_snapshot_of_another_seal_is_rejected() {
 
 /// The root key was replaced after the snapshot, and the seal key that wrapped it is gone.
 #[test]
-fn an_own_snapshot_outlives_its_seal_key() {
-    run("backup::seals::own_snapshot_is_restorable_after_seal_key_rotation", async |scenario| {
-        let mut cluster = start_with_key(scenario, 1).await?;
-        let file = save(&cluster.client()?).await?;
-        let root = cluster.client()?;
-        let rekey = root
-            .start_rekey(StartRekeyRequest::default())
-            .await
-            .map_err(text)?;
-        for share in cluster.keys()?.quorum() {
-            root.update_rekey(RekeyTarget::Root, &rekey.nonce, share)
+fn own_snapshot_is_restorable_after_seal_key_rotation() {
+    run(
+        "backup::seals::own_snapshot_is_restorable",
+        async |scenario| {
+            let mut cluster = start_with_key(scenario, 1).await?;
+            let file = save(&cluster.client()?).await?;
+            let root = cluster.client()?;
+            let rekey = root
+                .start_rekey(StartRekeyRequest::default())
                 .await
                 .map_err(text)?;
-        }
-        restart_with(&mut cluster, static_seal(2, Some(1))).await?;
-        until("the root key is rewrapped", SOON, async || {
-            ensure(log_of(&mut cluster)?.contains("sealed anew"), || {
-                "not yet".into()
+            for share in cluster.keys()?.quorum() {
+                root.update_rekey(RekeyTarget::Root, &rekey.nonce, share)
+                    .await
+                    .map_err(text)?;
+            }
+            restart_with(&mut cluster, static_seal(2, Some(1))).await?;
+            wait_until("the root key is rewrapped", WAIT_TIMEOUT, async || {
+                ensure(
+                    first_node_log(&mut cluster)?.contains("sealed anew"),
+                    || "not yet".into(),
+                )
             })
-        })
-        .await?;
-        restart_with(&mut cluster, static_seal(2, None)).await?;
-        restore(&cluster.client()?, &file, true)
-            .await
-            .map_err(text)?;
-        restart_with(&mut cluster, static_seal(2, None)).await
-    });
+            .await?;
+            restart_with(&mut cluster, static_seal(2, None)).await?;
+            restore(&cluster.client()?, &file, true)
+                .await
+                .map_err(text)?;
+            restart_with(&mut cluster, static_seal(2, None)).await
+        },
+    );
 }

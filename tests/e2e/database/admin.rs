@@ -56,7 +56,7 @@ fn membership_in_a_leased_user_is_never_committed() {
                     Some(error) => expect_error(db.revoke(&user).await?, error)?,
                 }
                 db.expect(MEMBERSHIPS, "0")?;
-                ensure(db.database.admits("admin", "admin-pw"), || {
+                ensure(db.database.can_log_in("admin", "admin-pw"), || {
                     format!("the admin is locked out after {revocation}")
                 })?;
             }
@@ -123,10 +123,10 @@ fn a_new_admin_must_be_able_to_revoke_the_existing_users() {
         db.configure(successor).await?.must_be(204)?;
         let renewal = json!({"lease_id": user.lease}).to_string();
         db.http
-            .ask("POST", "sys/leases/renew", &renewal)
+            .request("POST", "sys/leases/renew", &renewal)
             .await?
             .must_be(200)?;
         db.revoke_fully(&user).await?;
-        no_user_is_left(&db.database).await
+        wait_for_no_users(&db.database).await
     });
 }

@@ -24,8 +24,8 @@ impl Fixture {
         let database = Postgres::start(&scenario.logs())?;
         database.sql(ADMIN)?;
         let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
-        let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
-        let mounted = http.ask("POST", "sys/mounts/db", r#"{"type":"database"}"#);
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
         mounted.await?.must_be(204)?;
         connect(&mut http, "pg", &database).await?;
         role(&mut http, "app", json!({"creation_statements": CREATION})).await?;
@@ -47,27 +47,28 @@ impl Fixture {
     }
 
     /// Updates the connection `pg`.
-    pub async fn configure(&mut self, fields: Value) -> Outcome<Answer> {
+    pub async fn configure(&mut self, fields: Value) -> Outcome<HttpResponse> {
         let fields = fields.to_string();
-        self.http.ask("POST", "db/config/pg", &fields).await
+        self.http.request("POST", "db/config/pg", &fields).await
     }
 
     pub async fn issue(&mut self, role: &str) -> Outcome<User> {
         let path = format!("db/creds/{role}");
-        User::of(&self.http.ask("GET", &path, "").await?.must_be(200)?)
+        User::from_response(&self.http.request("GET", &path, "").await?.must_be(200)?)
     }
 
-    pub async fn revoke(&mut self, user: &User) -> Outcome<Answer> {
+    pub async fn revoke(&mut self, user: &User) -> Outcome<HttpResponse> {
         let lease = json!({"lease_id": user.lease}).to_string();
-        self.http.ask("POST", "sys/leases/revoke", &lease).await
+        self.http.request("POST", "sys/leases/revoke", &lease).await
     }
 
     /// Revokes a user, and checks that it has neither a login nor a session when the call returns.
     pub async fn revoke_fully(&mut self, user: &User) -> Outcome<()> {
         self.revoke(user).await?.must_be(204)?;
-        ensure(!self.database.admits(&user.name, &user.password), || {
-            format!("{} can still log in", user.name)
-        })?;
+        ensure(
+            !self.database.can_log_in(&user.name, &user.password),
+            || format!("{} can still log in", user.name),
+        )?;
         self.expect(&count_sessions(user), "0")
     }
 
@@ -81,7 +82,7 @@ impl Fixture {
         client.env("PGAPPNAME", &user.name);
         let session = Process::spawn(client, &self.logs, &user.name).map_err(text)?;
         let sleeping = format!("{} AND wait_event = 'PgSleep'", count_sessions(user));
-        until("the session is open", BOUND, async || {
+        wait_until("the session is open", DB_TIMEOUT, async || {
             self.expect(&sleeping, "1")
         })
         .await?;
@@ -119,9 +120,9 @@ pub(super) fn count_sessions(user: &User) -> String {
 }
 
 /// Checks that a request was rejected with a message that contains `expected`.
-pub(super) fn expect_error(answer: Answer, expected: &str) -> Outcome<()> {
-    let answer = answer.must_be(400)?;
-    ensure(answer.body.contains(expected), || {
-        format!("no {expected:?} in {}", answer.body)
+pub(super) fn expect_error(response: HttpResponse, expected: &str) -> Outcome<()> {
+    let response = response.must_be(400)?;
+    ensure(response.body.contains(expected), || {
+        format!("no {expected:?} in {}", response.body)
     })
 }

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use tenure_tests::ports;
-use tenure_tests::server_cluster::Authority;
+use tenure_tests::server_cluster::TestCa;
 
 use super::fixture::{Fixture, expect_error};
 use super::*;
@@ -37,7 +37,7 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
                 .must_be(204)?;
             users.push(db.issue("app").await?);
         }
-        until("the standby has the users", BOUND, async || {
+        wait_until("the standby has the users", DB_TIMEOUT, async || {
             ensure(standby.users()?.len() == users.len(), || "not yet".into())
         })
         .await?;
@@ -46,14 +46,14 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
         db.database
             .sql("ALTER SYSTEM SET default_transaction_read_only = on")?;
         db.database.sql("SELECT pg_reload_conf()")?;
-        until("the old primary is read-only", BOUND, async || {
+        wait_until("the old primary is read-only", DB_TIMEOUT, async || {
             db.expect("SHOW transaction_read_only", "on")
         })
         .await?;
         expect_error(db.revoke(&users[0]).await?, "read-only")?;
         standby.sql("SELECT pg_promote()")?;
-        until("the users are revoked", BOUND, async || {
-            let revoked = db.http.ask("POST", "sys/leases/revoke-prefix/db", "");
+        wait_until("the users are revoked", DB_TIMEOUT, async || {
+            let revoked = db.http.request("POST", "sys/leases/revoke-prefix/db", "");
             revoked.await?.must_be(204)
         })
         .await?;
@@ -94,7 +94,7 @@ fn certificates_are_verified_as_sslmode_says() {
                 fields["tls_ca"] = json!(ca);
                 fields
             };
-            let (ca, other_ca) = (Authority::new()?, Authority::new()?);
+            let (ca, other_ca) = (TestCa::new()?, TestCa::new()?);
             let other_name = [192, 0, 2, 1].into();
             let (certificate, key) = ca.server(&scenario.dir().join("tls"), other_name)?;
             let read = |path| std::fs::read_to_string(path).map_err(text);

@@ -2,10 +2,10 @@
 //! interrupted.
 
 mod admin;
-mod broken_off;
 mod fixture;
 mod hosts;
-mod lives;
+mod interrupted;
+mod lifecycle;
 mod ownership;
 mod restored;
 mod revocation;
@@ -17,13 +17,13 @@ use std::time::Duration;
 use serde_json::json;
 use tenure_tests::Scenario;
 use tenure_tests::postgres::Postgres;
-use tenure_tests::server_cluster::{Outcome, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, wait_until};
 
-use crate::http_client::{Answer, Http};
-use crate::{ensure, text, three};
+use crate::http_client::{Http, HttpResponse};
+use crate::{ensure, text, three_nodes};
 
 /// The timeout for operations that involve the database.
-const BOUND: Duration = Duration::from_secs(60);
+const DB_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates the connection's admin user, which can create roles but is not a superuser.
 const ADMIN: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
@@ -41,11 +41,11 @@ struct User {
 }
 
 impl User {
-    fn of(answer: &Answer) -> Outcome<Self> {
+    fn from_response(response: &HttpResponse) -> Outcome<Self> {
         Ok(Self {
-            name: answer.text("/data/username")?,
-            password: answer.text("/data/password")?,
-            lease: answer.text("/lease_id")?,
+            name: response.text("/data/username")?,
+            password: response.text("/data/password")?,
+            lease: response.text("/lease_id")?,
         })
     }
 }
@@ -58,23 +58,25 @@ async fn with_database(
 ) -> Outcome<(ServerCluster, Postgres, Http)> {
     let database = Postgres::start(&scenario.logs())?;
     database.sql(ADMIN)?;
-    scenario.say("the database is up");
-    let mut cluster = three(scenario).await?;
+    scenario.log("the database is up");
+    let mut cluster = three_nodes(scenario).await?;
     let (standby, root) = (cluster.standby().await?, cluster.root());
-    let mut http = Http::to(&cluster, standby, root.expose()).await?;
-    let mounted = http.ask("POST", "sys/mounts/db", r#"{"type":"database"}"#);
+    let mut http = Http::connect(&cluster, standby, root.expose()).await?;
+    let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
     mounted.await?.must_be(204)?;
     connect(&mut http, "pg", &database).await?;
     let slow = format!("{CREATION}; SELECT pg_sleep(4)");
     for (role, statements) in [("app", CREATION), ("slow", slow.as_str())] {
-        let role_of = json!({
+        let role_body = json!({
             "db_name": "pg",
             "creation_statements": statements,
             "default_ttl": ttl,
             "max_ttl": max_ttl,
         });
-        let (path, role_of) = (format!("db/roles/{role}"), role_of.to_string());
-        http.ask("POST", &path, &role_of).await?.must_be(204)?;
+        let (path, role_body) = (format!("db/roles/{role}"), role_body.to_string());
+        http.request("POST", &path, &role_body)
+            .await?
+            .must_be(204)?;
     }
     Ok((cluster, database, http))
 }
@@ -93,7 +95,7 @@ async fn connect(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()
         "allowed_roles": "*",
     });
     let (path, connection) = (format!("db/config/{name}"), connection.to_string());
-    let written = http.ask("POST", &path, &connection).await?;
+    let written = http.request("POST", &path, &connection).await?;
     written.must_be(204).map(drop)
 }
 
@@ -101,7 +103,7 @@ async fn connect(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()
 async fn role(http: &mut Http, name: &str, mut statements: serde_json::Value) -> Outcome<()> {
     statements["db_name"] = json!("pg");
     let (path, statements) = (format!("db/roles/{name}"), statements.to_string());
-    let written = http.ask("POST", &path, &statements).await?;
+    let written = http.request("POST", &path, &statements).await?;
     written.must_be(204).map(drop)
 }
 
@@ -109,13 +111,13 @@ async fn role(http: &mut Http, name: &str, mut statements: serde_json::Value) ->
 async fn fail_over(cluster: &mut ServerCluster) -> Outcome<Http> {
     let active = cluster.wait_active().await?;
     cluster.node_mut(active)?.kill();
-    let next = cluster.wait_active_but(&[active]).await?;
-    Http::to(cluster, next, cluster.root().expose()).await
+    let next = cluster.wait_active_except(&[active]).await?;
+    Http::connect(cluster, next, cluster.root().expose()).await
 }
 
 /// Waits until the database has no dynamic users.
-async fn no_user_is_left(database: &Postgres) -> Outcome<()> {
-    until("all users are gone", BOUND, async || {
+async fn wait_for_no_users(database: &Postgres) -> Outcome<()> {
+    wait_until("all users are gone", DB_TIMEOUT, async || {
         match database.users()? {
             users if users.is_empty() => Ok(()),
             users => Err(format!("{users:?}")),
@@ -125,9 +127,9 @@ async fn no_user_is_left(database: &Postgres) -> Outcome<()> {
 }
 
 /// Waits until no lease under `db` remains, including those pending revocation.
-async fn no_lease_is_left(http: &mut Http) -> Outcome<()> {
-    until("all leases are gone", BOUND, async || {
-        let listed = http.ask("LIST", "sys/leases/lookup/db", "").await?;
+async fn wait_for_no_leases(http: &mut Http) -> Outcome<()> {
+    wait_until("all leases are gone", DB_TIMEOUT, async || {
+        let listed = http.request("LIST", "sys/leases/lookup/db", "").await?;
         listed.must_be(404).map(drop)
     })
     .await

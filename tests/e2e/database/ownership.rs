@@ -27,7 +27,7 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Out
     let (author, other) = (db.issue("app").await?, db.issue("other").await?);
     db.run_as(author.login(), OBJECTS)?;
     db.run_as(other.login(), "CREATE TABLE private (id int)")?;
-    let revoked = db.http.ask("POST", "sys/leases/revoke-prefix/db", "");
+    let revoked = db.http.request("POST", "sys/leases/revoke-prefix/db", "");
     revoked.await?.must_be(204)?;
     ensure(db.database.users()?.is_empty(), || "users are left".into())?;
 

@@ -50,7 +50,10 @@ fn a_user_cannot_block_other_users() {
             let _session = tenure_tests::Process::spawn(client, &scenario.logs(), "disguised")
                 .map_err(text)?;
             let holders = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
-            until("the lock is held", BOUND, async || db.expect(holders, "1")).await?;
+            wait_until("the lock is held", DB_TIMEOUT, async || {
+                db.expect(holders, "1")
+            })
+            .await?;
             db.revoke_fully(&other).await?;
             ensure(db.database.users()? == [holder.name.as_str()], || {
                 "the other user was not dropped".into()
@@ -59,7 +62,10 @@ fn a_user_cannot_block_other_users() {
             // A renewal holds the advisory lock, so it does not wait long for the user's row.
             let _session = db.open_session(&holder, LOCK_OWN_ROW).await?;
             let renewal = json!({"lease_id": holder.lease}).to_string();
-            let renewed = db.http.ask("POST", "sys/leases/renew", &renewal).await?;
+            let renewed = db
+                .http
+                .request("POST", "sys/leases/renew", &renewal)
+                .await?;
             expect_error(renewed, "lock timeout")
         },
     );
@@ -82,11 +88,11 @@ fn a_user_is_locked_out_while_a_superuser_holds_the_lock() {
             let lease = json!({"lease_id": user.lease}).to_string();
             let Fixture { database, http, .. } = &mut db;
             let (revoked, released) = tokio::join!(
-                http.ask("POST", "sys/leases/revoke", &lease),
+                http.request("POST", "sys/leases/revoke", &lease),
                 async {
-                    until("the user is locked out", BOUND, async || {
+                    wait_until("the user is locked out", DB_TIMEOUT, async || {
                         let is_open = database.sql(&count_sessions(&user))? != "0";
-                        let has_access = is_open || database.admits(&user.name, &user.password);
+                        let has_access = is_open || database.can_log_in(&user.name, &user.password);
                         ensure(!has_access, || "it has access".into())
                     })
                     .await?;
@@ -97,7 +103,7 @@ fn a_user_is_locked_out_while_a_superuser_holds_the_lock() {
                 "the superuser's session was terminated".into()
             })?;
             revoked?;
-            no_user_is_left(&db.database).await
+            wait_for_no_users(&db.database).await
         },
     );
 }
@@ -157,7 +163,7 @@ fn sessions_that_remain_fail_the_revocation() {
             let user = db.issue("partial").await?;
             let _session = db.open_session(&user, "").await?;
             db.issue("partial").await?;
-            let batch = db.http.ask("POST", "sys/leases/revoke-prefix/db", "");
+            let batch = db.http.request("POST", "sys/leases/revoke-prefix/db", "");
             expect_error(batch.await?, "sessions are still open")?;
             // A later attempt finds no user any more.
             expect_error(db.revoke(&user).await?, "sessions are still open")?;
@@ -181,7 +187,7 @@ fn the_error_names_the_objects_that_keep_a_user_from_being_dropped() {
         let grant = format!("GRANT INSERT ON orders TO \"{}\"", user.name);
         db.database.sql(&grant)?;
         expect_error(db.revoke(&user).await?, "privileges for table")?;
-        ensure(!db.database.admits(&user.name, &user.password), || {
+        ensure(!db.database.can_log_in(&user.name, &user.password), || {
             "the user can still log in".into()
         })
     });
@@ -201,12 +207,12 @@ fn a_login_in_progress_does_not_outlive_its_revocation() {
             let _login =
                 tenure_tests::Process::spawn(client, &scenario.logs(), "delayed").map_err(text)?;
             let starting = "SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass";
-            until("the login has begun", BOUND, async || {
+            wait_until("the login has begun", DB_TIMEOUT, async || {
                 db.expect(starting, "1")
             })
             .await?;
             db.revoke_fully(&user).await?;
-            until("the login is terminated", BOUND, async || {
+            wait_until("the login is terminated", DB_TIMEOUT, async || {
                 db.expect(starting, "0")
             })
             .await

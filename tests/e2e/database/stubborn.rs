@@ -7,49 +7,51 @@ use crate::run;
 const PREFIX: &str = "sys/leases/revoke-prefix/db";
 
 #[test]
-fn who_can_not_be_ended_holds_up_nobody() {
+fn stuck_revocation_does_not_block_others() {
     run(
-        "database::stubborn::stuck_revocation_does_not_block_others",
+        "database::stubborn::stuck_revocation_does_not",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             database.sql("CREATE TABLE gate AS SELECT 1 AS shut; GRANT SELECT ON gate TO admin")?;
             let slow = "SELECT pg_sleep(60) FROM gate; DROP ROLE \"{{name}}\"";
             let hanging = json!({"creation_statements": CREATION, "revocation_statements": slow});
             role(&mut http, "hanging", hanging).await?;
-            let answer = http.ask("GET", "db/creds/hanging", "").await?;
-            let stuck = User::of(&answer.must_be(200)?)?;
+            let response = http.request("GET", "db/creds/hanging", "").await?;
+            let stuck = User::from_response(&response.must_be(200)?)?;
             for _ in 0..5 {
-                http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
+                http.request("GET", "db/creds/app", "")
+                    .await?
+                    .must_be(200)?;
             }
-            let refused = http.ask("POST", PREFIX, "").await?.must_be(400)?;
-            scenario.say(format!("one user cannot be revoked: {refused:?}"));
-            until("the others are gone", BOUND, async || {
+            let rejected = http.request("POST", PREFIX, "").await?.must_be(400)?;
+            scenario.log(format!("one user cannot be revoked: {rejected:?}"));
+            wait_until("the others are gone", DB_TIMEOUT, async || {
                 match database.users()? {
                     users if users == [stuck.name.as_str()] => Ok(()),
                     users => Err(format!("{users:?}")),
                 }
             })
             .await?;
-            ensure(!database.admits(&stuck.name, &stuck.password), || {
+            ensure(!database.can_log_in(&stuck.name, &stuck.password), || {
                 "it can log in".into()
             })?;
             // New users can be created, and the stuck one is revoked once that is possible.
-            until("users are created", BOUND, async || {
-                let answer = http.ask("GET", "db/creds/app", "").await?;
-                answer.must_be(200).map(drop)
+            wait_until("users are created", DB_TIMEOUT, async || {
+                let response = http.request("GET", "db/creds/app", "").await?;
+                response.must_be(200).map(drop)
             })
             .await?;
             database.sql("DELETE FROM gate")?;
-            http.ask("POST", PREFIX, "").await?.must_be(204)?;
+            http.request("POST", PREFIX, "").await?.must_be(204)?;
             ensure(database.users()?.is_empty(), || "users are left".into())
         },
     );
 }
 
 #[test]
-fn what_statements_say_leaves_no_user() {
+fn unusual_statements_leave_no_user() {
     run(
-        "database::stubborn::unusual_statements_leave_no_user",
+        "database::stubborn::unusual_statements_leave",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             // The admin cannot take over a user that is its own member until that membership is
@@ -61,55 +63,69 @@ fn what_statements_say_leaves_no_user() {
             };
             let member = json!({"creation_statements": member});
             role(&mut http, "member", member).await?;
-            let answer = http.ask("GET", "db/creds/member", "").await?.must_be(200)?;
-            let user = User::of(&answer)?;
+            let response = http
+                .request("GET", "db/creds/member", "")
+                .await?
+                .must_be(200)?;
+            let user = User::from_response(&response)?;
             let mut session = database.as_user(&user.name, &user.password, "SELECT pg_sleep(60)");
             let mut session = session.spawn().map_err(text)?;
             let sessions = format!(
                 "SELECT 'in' FROM pg_stat_activity WHERE usename = '{}'",
                 user.name
             );
-            until("it is logged in", BOUND, async || {
+            wait_until("it is logged in", DB_TIMEOUT, async || {
                 let found = database.sql(&sessions)?;
                 ensure(found.contains("in"), || "not yet".into())
             })
             .await?;
-            http.ask("POST", PREFIX, "").await?.must_be(204)?;
+            http.request("POST", PREFIX, "").await?.must_be(204)?;
             ensure(database.users()?.is_empty(), || "it is still there".into())?;
-            let ended = until("the session is terminated", BOUND, async || {
+            let exit = wait_until("the session is terminated", DB_TIMEOUT, async || {
                 session
                     .try_wait()
                     .map_err(text)?
                     .ok_or_else(|| "still running".to_owned())
             });
-            ensure(!ended.await?.success(), || "the session completed normally".into())?;
-            scenario.say("a member of the admin role was dropped");
+            ensure(!exit.await?.success(), || {
+                "the session completed normally".into()
+            })?;
+            scenario.log("a member of the admin role was dropped");
 
             // While users exist, the connection's URL can change only with `same_database`. Users
             // belong to the whole server.
-            http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
+            http.request("GET", "db/creds/app", "")
+                .await?
+                .must_be(200)?;
             let address = database.address;
             let mut moved = json!({
                 "plugin_name": "postgresql-database-plugin",
                 "connection_url": format!("postgresql://{{{{username}}}}:{{{{password}}}}@{address}/template1?sslmode=disable"),
             });
-            let refused = http.ask("POST", "db/config/pg", &moved.to_string()).await?;
-            refused.must_be(400)?;
+            let rejected = http
+                .request("POST", "db/config/pg", &moved.to_string())
+                .await?;
+            rejected.must_be(400)?;
             moved["same_database"] = json!(true);
             moved["username_template"] = json!("U{{random 20}}");
-            let written = http.ask("POST", "db/config/pg", &moved.to_string()).await?;
+            let written = http
+                .request("POST", "db/config/pg", &moved.to_string())
+                .await?;
             written.must_be(204)?;
-            http.ask("POST", PREFIX, "").await?.must_be(204)?;
-            no_user_is_left(&database).await?;
+            http.request("POST", PREFIX, "").await?.must_be(204)?;
+            wait_for_no_users(&database).await?;
 
             // PostgreSQL folds an unquoted name to lower case.
             let folded = json!({"creation_statements": CREATION.replace('"', "")});
             role(&mut http, "folded", folded).await?;
-            let refused = http.ask("GET", "db/creds/folded", "").await?.must_be(400)?;
-            scenario.say(format!("{refused:?}"));
+            let rejected = http
+                .request("GET", "db/creds/folded", "")
+                .await?
+                .must_be(400)?;
+            scenario.log(format!("{rejected:?}"));
             let left = database.sql("SELECT rolname FROM pg_roles WHERE rolname ILIKE 'u%'")?;
             ensure(left.is_empty(), || left.clone())?;
-            no_lease_is_left(&mut http).await
+            wait_for_no_leases(&mut http).await
         },
     );
 }

@@ -14,17 +14,17 @@ use tenure_server::ha::health::{SERVICE_LIVE, SERVICE_READY};
 use tenure_server::limits;
 use tenure_tests::server_cluster::Outcome;
 
+use super::arguments::{SERVER_VARIABLES, config_path, environment, manual};
 use super::files::{Files, Manifests, NAMESPACE, Pod, list, number, string};
 use super::image;
 use super::network;
 use super::template;
-use super::words::{OF_SERVER, config_path, environment, manual};
 use crate::text;
 
 /// Time in the grace period for closing the store, which has no timeout of its own.
 const CLOSING_SECONDS: u64 = 20;
 /// A disk may stall this long without a pod restart, which would leave the node sealed.
-const SILENCE_SECONDS: u64 = 60;
+const DISK_STALL_SECONDS: u64 = 60;
 
 /// The problems found so far.
 #[derive(Default)]
@@ -32,15 +32,15 @@ pub struct Findings(pub Vec<String>);
 
 impl Findings {
     /// Records `message` unless `condition` is true.
-    pub fn expect(&mut self, holds: bool, text: impl FnOnce() -> String) {
-        if !holds {
-            self.0.push(text());
+    pub fn expect(&mut self, condition: bool, message: impl FnOnce() -> String) {
+        if !condition {
+            self.0.push(message());
         }
     }
 
     /// Records a finding if the values differ.
-    pub fn same<T: PartialEq + Debug + ?Sized>(&mut self, what: &str, one: &T, other: &T) {
-        self.expect(one == other, || format!("{what}: {one:?} and {other:?}"));
+    pub fn same<T: PartialEq + Debug + ?Sized>(&mut self, label: &str, one: &T, other: &T) {
+        self.expect(one == other, || format!("{label}: {one:?} and {other:?}"));
     }
 }
 
@@ -54,7 +54,7 @@ pub fn check(files: &Files) -> Vec<String> {
 }
 
 fn check_all(files: &Files, found: &mut Findings) -> Outcome<()> {
-    let manifests = Manifests::of(files)?;
+    let manifests = Manifests::parse(files)?;
     image::check(files, &manifests, found)?;
     template::check(&manifests, found)?;
     network::check(&manifests, found)?;
@@ -79,11 +79,11 @@ fn load(manifests: &Manifests, pod: &Pod) -> Outcome<Config> {
     let dir = tempfile::tempdir().map_err(text)?;
     let file = dir.path().join(path.file_name().unwrap_or_default());
     fs::write(&file, manifests.config_text(&path)?).map_err(text)?;
-    let names = OF_SERVER.map(|name| format!("TENURE_{name}"));
+    let names = SERVER_VARIABLES.map(|name| format!("TENURE_{name}"));
     let variables = names
         .each_ref()
         .map(|name| (name.as_str(), pod.variable(name)));
-    let environment = Environment::of(variables, Some(&pod.name));
+    let environment = Environment::from_pairs(variables, Some(&pod.name));
     Config::load(&[file], &environment).map_err(text)
 }
 
@@ -99,7 +99,7 @@ fn addresses(
     };
     let port = |address: Option<std::net::SocketAddr>| address.map_or(0, |a| u64::from(a.port()));
     let clients = listener.edge.address.tcp();
-    let wanted = BTreeSet::from([
+    let expected = BTreeSet::from([
         ("grpc".to_owned(), port(clients)),
         ("peers".to_owned(), port(Some(config.cluster_listen))),
         ("health".to_owned(), port(listener.edge.health_address)),
@@ -113,11 +113,7 @@ fn addresses(
         let named = (string(port, "/name")?, number(port, "/containerPort")?);
         ports.insert((named.0.to_owned(), named.1));
     }
-    found.same(
-        "container ports vs. configuration",
-        &ports,
-        &wanted,
-    );
+    found.same("container ports vs. configuration", &ports, &expected);
     let every = [
         clients,
         Some(config.cluster_listen),
@@ -155,7 +151,7 @@ fn addresses(
 
 /// Checks that every configured path is in the right kind of volume.
 fn paths(manifests: &Manifests, pod: &Pod, config: &Config, found: &mut Findings) -> Outcome<()> {
-    let (volume, rest) = manifests.volume_of(&config.storage.path)?;
+    let (volume, rest) = manifests.find_volume(&config.storage.path)?;
     let claims = list(&manifests.set, "/spec/volumeClaimTemplates");
     let claimed = claims
         .iter()
@@ -176,7 +172,7 @@ fn paths(manifests: &Manifests, pod: &Pod, config: &Config, found: &mut Findings
         (authority, "ca.crt"),
     ];
     for (path, key) in files {
-        let (volume, rest) = manifests.volume_of(path)?;
+        let (volume, rest) = manifests.find_volume(path)?;
         let secret = &manifests.volume(&volume)?["secret"]["secretName"];
         found.expect(secret == "tenure-tls", || {
             format!("{} is not in the TLS secret", path.display())
@@ -200,13 +196,13 @@ fn grace(manifests: &Manifests, config: &Config, found: &mut Findings) -> Outcom
         .listeners
         .iter()
         .map(|listener| listener.edge.limits.drain_max);
-    let bounds = [
-        limits::HAND_OVER_MS_MAX,
-        limits::RUNTIME_END_MS_MAX,
+    let timeouts = [
+        limits::LEADERSHIP_TRANSFER_MS_MAX,
+        limits::RUNTIME_SHUTDOWN_MS_MAX,
         LOG_FLUSH_MS_MAX,
     ];
     let drain = drains.max().unwrap_or_default();
-    let least = bounds.iter().sum::<u64>().div_ceil(1000) + drain.as_secs() + CLOSING_SECONDS;
+    let least = timeouts.iter().sum::<u64>().div_ceil(1000) + drain.as_secs() + CLOSING_SECONDS;
     let container = manifests.container();
     let pause = number(container, "/lifecycle/preStop/sleep/seconds")?;
     let grace = number(manifests.template(), "/spec/terminationGracePeriodSeconds")?;
@@ -259,7 +255,7 @@ fn services(
     for selector in selectors {
         found.same("selector, labels of the pods", selector, labels);
     }
-    let headless = manifests.one("Service", string(&manifests.set, "/spec/serviceName")?)?;
+    let headless = manifests.resource("Service", string(&manifests.set, "/spec/serviceName")?)?;
     found.same(
         "clusterIP",
         &headless["spec"]["clusterIP"],
@@ -267,7 +263,7 @@ fn services(
     );
     let early = &headless["spec"]["publishNotReadyAddresses"];
     found.same("publishNotReadyAddresses", early, &Value::from(true));
-    let clients = manifests.one("Service", "tenure")?;
+    let clients = manifests.resource("Service", "tenure")?;
     found.expect(clients["spec"]["publishNotReadyAddresses"] != true, || {
         "clients are sent to sealed pods".to_owned()
     });
@@ -287,17 +283,17 @@ fn probes(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
             &probe_at["grpc"].get("port"),
             &health,
         );
-        let asked = string(probe_at, "/grpc/service")?;
-        found.same(&format!("{probe}: service"), asked, service);
-        let patience = number(probe_at, "/timeoutSeconds")? * 1_000;
-        found.expect(patience > limits::DISK_PROBE_MS_MAX, || {
-            format!("{probe}: its {patience} ms timeout expires before the disk check's")
+        let actual_service = string(probe_at, "/grpc/service")?;
+        found.same(&format!("{probe}: service"), actual_service, service);
+        let timeout_ms = number(probe_at, "/timeoutSeconds")? * 1_000;
+        found.expect(timeout_ms > limits::DISK_PROBE_MS_MAX, || {
+            format!("{probe}: its {timeout_ms} ms timeout expires before the disk check's")
         });
     }
     let liveness = &manifests.container()["livenessProbe"];
-    let silence = number(liveness, "/periodSeconds")? * number(liveness, "/failureThreshold")?;
-    found.expect(silence >= SILENCE_SECONDS, || {
-        format!("livenessProbe: restarts after {silence} s of a stalled disk")
+    let tolerance = number(liveness, "/periodSeconds")? * number(liveness, "/failureThreshold")?;
+    found.expect(tolerance >= DISK_STALL_SECONDS, || {
+        format!("livenessProbe: restarts after {tolerance} s of a stalled disk")
     });
     Ok(())
 }

@@ -27,11 +27,11 @@ impl Files {
     /// Reads the files in `deploy/` and the others that the image build uses.
     pub fn read() -> Outcome<Self> {
         let mut files = BTreeMap::new();
-        for folder in ["deploy", "deploy/kubernetes"] {
-            for entry in fs::read_dir(repository().join(folder)).map_err(text)? {
+        for dir in ["deploy", "deploy/kubernetes"] {
+            for entry in fs::read_dir(repository().join(dir)).map_err(text)? {
                 let path = entry.map_err(text)?.path();
                 if let (true, Some(name)) = (path.is_file(), path.file_name()) {
-                    let name = format!("{folder}/{}", name.to_string_lossy());
+                    let name = format!("{dir}/{}", name.to_string_lossy());
                     files.insert(name, fs::read_to_string(&path).map_err(text)?);
                 }
             }
@@ -44,7 +44,7 @@ impl Files {
     }
 
     /// Returns a copy with `from` replaced by `to`. Fails if `from` is not in the file.
-    pub fn planted(&self, file: &str, from: &str, to: &str) -> Outcome<Self> {
+    pub fn with_replacement(&self, file: &str, from: &str, to: &str) -> Outcome<Self> {
         let before = self.get(file)?;
         if !before.contains(from) {
             return Err(format!("{file} does not contain {from:?}"));
@@ -101,7 +101,7 @@ pub struct Manifests {
 
 impl Manifests {
     /// Parses the manifests.
-    pub fn of(files: &Files) -> Outcome<Self> {
+    pub fn parse(files: &Files) -> Outcome<Self> {
         let documents = files.documents()?;
         let mut sets = documents.iter().filter(|one| one["kind"] == "StatefulSet");
         match (sets.next().cloned(), sets.next()) {
@@ -116,7 +116,7 @@ impl Manifests {
     }
 
     /// Returns the resource with this kind and name.
-    pub fn one(&self, kind: &str, name: &str) -> Outcome<&Value> {
+    pub fn resource(&self, kind: &str, name: &str) -> Outcome<&Value> {
         let found = self.kind(kind).find(|one| one["metadata"]["name"] == name);
         found.ok_or_else(|| format!("there is no {kind} {name}"))
     }
@@ -155,8 +155,8 @@ impl Manifests {
             };
             environment.push((key, value));
         }
-        let words = list(self.container(), "/args").iter();
-        let arguments = words.filter_map(Value::as_str).map(str::to_owned).collect();
+        let args = list(self.container(), "/args").iter();
+        let arguments = args.filter_map(Value::as_str).map(str::to_owned).collect();
         Ok(Pod {
             name,
             arguments,
@@ -176,9 +176,9 @@ impl Manifests {
     }
 
     /// Returns the volume that contains `path`, and the path relative to it.
-    pub fn volume_of(&self, path: &Path) -> Outcome<(String, PathBuf)> {
-        for (folder, volume) in self.mounts()? {
-            if let Ok(rest) = path.strip_prefix(&folder) {
+    pub fn find_volume(&self, path: &Path) -> Outcome<(String, PathBuf)> {
+        for (dir, volume) in self.mounts()? {
+            if let Ok(rest) = path.strip_prefix(&dir) {
                 return Ok((volume, rest.to_owned()));
             }
         }
@@ -194,9 +194,9 @@ impl Manifests {
 
     /// Returns the contents of a file in a `ConfigMap` volume.
     pub fn config_text(&self, path: &Path) -> Outcome<&str> {
-        let (volume, file) = self.volume_of(path)?;
+        let (volume, file) = self.find_volume(path)?;
         let map = string(self.volume(&volume)?, "/configMap/name")?;
-        let data = &self.one("ConfigMap", map)?["data"];
+        let data = &self.resource("ConfigMap", map)?["data"];
         let found = data[file.to_string_lossy().as_ref()].as_str();
         found.ok_or_else(|| format!("ConfigMap {map} holds no {}", file.display()))
     }

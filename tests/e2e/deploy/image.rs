@@ -40,18 +40,22 @@ pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outc
     let all = instructions(files.get("deploy/Dockerfile")?);
     let stage = all.iter().rposition(|(word, _)| word == "FROM");
     let (build, last) = all.split_at(stage.ok_or("the Dockerfile has no FROM")?);
-    let of = |part: &[(String, String)], wanted: &str| -> Vec<String> {
-        let same = part.iter().filter(|(word, _)| word == wanted);
+    let arguments_of = |part: &[(String, String)], expected: &str| -> Vec<String> {
+        let same = part.iter().filter(|(word, _)| word == expected);
         same.map(|(_, rest)| rest.clone()).collect()
     };
-    same_debian(&of(build, "FROM"), &of(last, "FROM"), found)?;
+    same_debian(
+        &arguments_of(build, "FROM"),
+        &arguments_of(last, "FROM"),
+        found,
+    )?;
     sources(files, found)?;
-    packages(files, &of(build, "RUN"), found)?;
+    packages(files, &arguments_of(build, "RUN"), found)?;
 
-    let user = of(last, "USER").join(" ");
+    let user = arguments_of(last, "USER").join(" ");
     let security = &manifests.template()["spec"]["securityContext"];
-    let wanted = format!("{}:{}", security["runAsUser"], security["runAsGroup"]);
-    found.same("USER of the image, runAsUser:runAsGroup", &user, &wanted);
+    let expected = format!("{}:{}", security["runAsUser"], security["runAsGroup"]);
+    found.same("USER of the image, runAsUser:runAsGroup", &user, &expected);
     let volumes = &security["fsGroup"];
     found.same("fsGroup, runAsGroup", volumes, &security["runAsGroup"]);
     let number = user.split(':').next().and_then(|id| id.parse::<u32>().ok());
@@ -63,16 +67,16 @@ pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outc
         .iter()
         .map(|port| port["containerPort"].to_string())
         .collect();
-    let exposed = of(last, "EXPOSE").join(" ");
+    let exposed = arguments_of(last, "EXPOSE").join(" ");
     let exposed = exposed.split_whitespace().map(str::to_owned).collect();
     found.same("EXPOSE, containerPort", &exposed, &ports);
 
     let entry: Vec<String> =
-        serde_json::from_str(&of(last, "ENTRYPOINT").join(" ")).map_err(text)?;
+        serde_json::from_str(&arguments_of(last, "ENTRYPOINT").join(" ")).map_err(text)?;
     let [entry] = &entry[..] else {
         return Err("the ENTRYPOINT must have exactly one element".to_owned());
     };
-    let copied = of(last, "COPY");
+    let copied = arguments_of(last, "COPY");
     let copied = copied.iter().filter(|line| line.ends_with(entry.as_str()));
     found.expect(copied.count() == 1, || {
         format!("no COPY puts the entry point {entry} there")
@@ -84,9 +88,10 @@ pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outc
     found.expect(manifests.container().get("command").is_none(), || {
         "the manifest replaces the image's entry point".to_owned()
     });
-    let words: Vec<String> = serde_json::from_str(&of(last, "CMD").join(" ")).map_err(text)?;
+    let args: Vec<String> =
+        serde_json::from_str(&arguments_of(last, "CMD").join(" ")).map_err(text)?;
     let arguments = manifests.pod(0)?.arguments;
-    found.same("CMD of the image, args of the manifest", &words, &arguments);
+    found.same("CMD of the image, args of the manifest", &args, &arguments);
 
     let version = env!("CARGO_PKG_VERSION");
     let image = string(manifests.container(), "/image")?;
@@ -102,18 +107,18 @@ fn same_debian(build: &[String], last: &[String], found: &mut Findings) -> Outco
     let (Some(build), Some(last)) = (build.first(), last.first()) else {
         return Err("the Dockerfile must have two stages".to_owned());
     };
-    let fits = build.contains("-trixie") && last.contains("-debian13:");
-    found.expect(fits, || {
+    let is_expected = build.contains("-trixie") && last.contains("-debian13:");
+    found.expect(is_expected, || {
         format!("{build} and {last} are not both Debian 13")
     });
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).map_err(text)?;
-    let wanted = manifest
+    let expected = manifest
         .lines()
         .find_map(|line| line.strip_prefix("rust-version = \""))
         .map(|rest| rest.trim_end_matches('"'));
-    let wanted = wanted.ok_or("Cargo.toml names no rust-version")?;
-    found.expect(build.starts_with(&format!("rust:{wanted}-")), || {
-        format!("{build} is not Rust {wanted}")
+    let expected = expected.ok_or("Cargo.toml names no rust-version")?;
+    found.expect(build.starts_with(&format!("rust:{expected}-")), || {
+        format!("{build} is not Rust {expected}")
     });
     Ok(())
 }
@@ -122,14 +127,14 @@ fn same_debian(build: &[String], last: &[String], found: &mut Findings) -> Outco
 /// need.
 fn packages(files: &Files, runs: &[String], found: &mut Findings) -> Outcome<()> {
     let setup = files.get(".ci/setup")?;
-    let mut wanted = BTreeSet::new();
+    let mut expected = BTreeSet::new();
     let mut tests_only = false;
     for line in setup.lines() {
         tests_only = (tests_only && line != "fi") || line.contains("-n \"$tests\" ]");
         if let Some((_, rest)) = line.split_once("|| need ")
             && !tests_only
         {
-            wanted.extend(rest.split_whitespace().next());
+            expected.extend(rest.split_whitespace().next());
         }
     }
     let installed = runs
@@ -139,7 +144,7 @@ fn packages(files: &Files, runs: &[String], found: &mut Findings) -> Outcome<()>
     let (installed, _) = installed.split_once("&&").unwrap_or((installed, ""));
     let installed = installed.split_whitespace();
     let installed: BTreeSet<&str> = installed.filter(|word| !word.starts_with('-')).collect();
-    found.same("packages of the image, of .ci/setup", &installed, &wanted);
+    found.same("packages of the image, of .ci/setup", &installed, &expected);
     Ok(())
 }
 

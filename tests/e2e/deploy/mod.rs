@@ -1,6 +1,7 @@
 //! Checks the manifests and the Dockerfile in `deploy/` against the binary, statically and by
 //! running the pods as processes.
 
+mod arguments;
 mod checks;
 mod files;
 mod image;
@@ -8,7 +9,6 @@ mod mistakes;
 mod network;
 mod pods;
 mod template;
-mod words;
 
 use tenure_tests::server_cluster::{Outcome, tenure_binary};
 
@@ -19,20 +19,20 @@ use mistakes::MISTAKES;
 use pods::Pods;
 
 #[test]
-fn the_files_agree_with_the_program() {
+fn deploy_files_match_the_binary() {
     let found = check(&Files::read().unwrap());
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
 /// The checks detect each injected mistake, with a message that identifies it.
 #[test]
-fn planted_mistakes_are_found() {
+fn injected_mistakes_are_detected() {
     let files = Files::read().unwrap();
-    for (file, from, to, wanted) in MISTAKES {
-        let planted = files.planted(file, from, to).unwrap();
+    for (file, from, to, expected) in MISTAKES {
+        let planted = files.with_replacement(file, from, to).unwrap();
         let found = check(&planted).join("\n");
         assert!(
-            found.contains(wanted),
+            found.contains(expected),
             "{file}: {from:?} → {to:?}: {found:?}"
         );
     }
@@ -40,7 +40,7 @@ fn planted_mistakes_are_found() {
 
 /// The binary needs only shared libraries that the image provides.
 #[test]
-fn the_image_has_the_libraries_of_the_program() {
+fn image_has_the_required_shared_libraries() {
     let listed = tenure_tests::command("ldd")
         .arg(tenure_binary().unwrap())
         .output();
@@ -65,23 +65,23 @@ fn the_image_has_the_libraries_of_the_program() {
 fn the_pods_form_a_cluster() {
     run("deploy::the_pods_form_a_cluster", async |scenario| {
         let mut pods = Pods::start(scenario, &Files::read()?)?;
-        pods.listen_where_the_manifests_say().await?;
+        pods.check_ports().await?;
         for index in 0..pods.len() {
             // A sealed pod is live but not ready.
-            pods.answer_probes(index, false).await?;
-            let (code, said) = pods.tenure(index, &["status"], "")?;
-            ensure(code == Some(2), || format!("status: {code:?}: {said}"))?;
+            pods.check_probes(index, false).await?;
+            let (code, output) = pods.tenure(index, &["status"], "")?;
+            ensure(code == Some(2), || format!("status: {code:?}: {output}"))?;
         }
-        scenario.say("all pods are listening, live and sealed");
+        scenario.log("all pods are listening, live and sealed");
         let keys = pods.init()?;
         for index in 0..pods.len() {
             pods.unseal(index, &keys).await?;
-            pods.answer_probes(index, true).await?;
+            pods.check_probes(index, true).await?;
         }
-        scenario.say("all are ready");
-        pods.are_all_voters(&keys).await?;
+        scenario.log("all are ready");
+        pods.wait_all_voters(&keys).await?;
         restart_the_active(&mut pods, &keys).await?;
-        scenario.say("the active node was restarted");
+        scenario.log("the active node was restarted");
         Ok(())
     });
 }
@@ -90,11 +90,11 @@ fn the_pods_form_a_cluster() {
 /// first restarts sealed.
 async fn restart_the_active(pods: &mut Pods, keys: &pods::Keys) -> Outcome<()> {
     let active = pods.active(keys)?;
-    let end = pods.stop(active)?;
-    ensure(end.success(), || format!("the pod exited with {end}"))?;
-    pods.answer_probes((active + 1) % 3, true).await?;
+    let exit = pods.stop(active)?;
+    ensure(exit.success(), || format!("the pod exited with {exit}"))?;
+    pods.check_probes((active + 1) % 3, true).await?;
     pods.launch(active).map_err(text)?;
-    pods.answer_probes(active, false).await?;
+    pods.check_probes(active, false).await?;
     pods.unseal(active, keys).await?;
-    pods.are_all_voters(keys).await
+    pods.wait_all_voters(keys).await
 }

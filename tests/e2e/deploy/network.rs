@@ -42,16 +42,16 @@ pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     }
     let monitoring = json!({ "namespaceSelector":
         { "matchLabels": { "kubernetes.io/metadata.name": "monitoring" } } });
-    let wanted = [
+    let expected = [
         ("grpc", "anybody".to_owned()),
         ("peers", json!({ "podSelector": pods }).to_string()),
         ("metrics", monitoring.to_string()),
     ];
-    let wanted = wanted.map(|(port, from)| (port.to_owned(), from));
+    let expected = expected.map(|(port, from)| (port.to_owned(), from));
     found.same(
         "NetworkPolicy: ports and sources",
         &allowed,
-        &BTreeSet::from(wanted),
+        &BTreeSet::from(expected),
     );
     Ok(())
 }

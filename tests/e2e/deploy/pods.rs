@@ -14,12 +14,12 @@ use std::time::Duration;
 use serde_json::Value;
 use tenure_client::{Client, Health};
 use tenure_tests::ports::loopback;
-use tenure_tests::server_cluster::{Authority, Outcome, SOON, tenure_binary, until};
+use tenure_tests::server_cluster::{Outcome, TestCa, WAIT_TIMEOUT, tenure_binary, wait_until};
 use tenure_tests::{Process, Scenario};
 
+use super::arguments::config_path;
 use super::checks::PROBES;
 use super::files::{Files, Manifests, NAMESPACE, Pod, list, number, string};
-use super::words::config_path;
 use crate::{ensure, run_with_input, text};
 
 /// The keys that initialization returned.
@@ -63,7 +63,7 @@ fn address(index: usize) -> IpAddr {
 impl Pods {
     /// Populates the volumes and starts all pods at once, as `podManagementPolicy: Parallel` does.
     pub fn start(scenario: &Scenario, files: &Files) -> Outcome<Self> {
-        let manifests = Manifests::of(files)?;
+        let manifests = Manifests::parse(files)?;
         let pods: Outcome<Vec<Pod>> = (0..manifests.replicas()?)
             .map(|i| manifests.pod(i))
             .collect();
@@ -97,7 +97,7 @@ impl Pods {
             logs: scenario.logs(),
             starts: 0,
         };
-        let authority = Authority::new()?;
+        let authority = TestCa::new()?;
         for index in 0..all.len() {
             all.fill_volumes(index, &authority)?;
         }
@@ -112,12 +112,12 @@ impl Pods {
         self.pods.len()
     }
 
-    fn folder(&self, index: usize) -> PathBuf {
+    fn pod_dir(&self, index: usize) -> PathBuf {
         self.dir.join(&self.pods[index].name)
     }
 
     /// Replaces the pod's addresses and paths in `text` with local ones.
-    fn here(&self, index: usize, text: &str) -> Outcome<String> {
+    fn localize(&self, index: usize, text: &str) -> Outcome<String> {
         let service = string(&self.manifests.set, "/spec/serviceName")?;
         let mut text = text.to_owned();
         for (other, pod) in self.pods.iter().enumerate() {
@@ -133,37 +133,37 @@ impl Pods {
             text = text.replace(own, &address(index).to_string());
         }
         for (path, volume) in self.manifests.mounts()? {
-            let folder = self.folder(index).join(volume);
-            text = text.replace(&path.display().to_string(), &folder.display().to_string());
+            let dir = self.pod_dir(index).join(volume);
+            text = text.replace(&path.display().to_string(), &dir.display().to_string());
         }
         Ok(text)
     }
 
     /// Creates a pod's volumes: an empty claim, the TLS secret and the config map.
-    fn fill_volumes(&self, index: usize, authority: &Authority) -> Outcome<()> {
+    fn fill_volumes(&self, index: usize, authority: &TestCa) -> Outcome<()> {
         for volume in self.manifests.mounts()?.into_values() {
-            let folder = self.folder(index).join(volume);
-            fs::create_dir_all(&folder).map_err(text)?;
+            let dir = self.pod_dir(index).join(volume);
+            fs::create_dir_all(&dir).map_err(text)?;
             // Like `fsGroup`, make the volume owned by root and writable by the group.
-            self.own(&folder, 0o2770)?;
+            self.set_ownership(&dir, 0o2770)?;
         }
-        let secret = self.folder(index).join("tls");
-        let made = self.folder(index).join("made");
-        let (certificate, key) = authority.server(&made, address(index))?;
+        let secret = self.pod_dir(index).join("tls");
+        let staging = self.pod_dir(index).join("made");
+        let (certificate, key) = authority.server(&staging, address(index))?;
         fs::write(secret.join("ca.crt"), authority.pem()).map_err(text)?;
         fs::rename(certificate, secret.join("tls.crt")).map_err(text)?;
         fs::rename(key, secret.join("tls.key")).map_err(text)?;
         for file in ["ca.crt", "tls.crt", "tls.key"] {
-            self.own(&secret.join(file), 0o440)?;
+            self.set_ownership(&secret.join(file), 0o440)?;
         }
         let config = config_path(&self.pods[index])?;
-        let content = self.here(index, self.manifests.config_text(&config)?)?;
-        let config = self.here(index, &config.display().to_string())?;
+        let content = self.localize(index, self.manifests.config_text(&config)?)?;
+        let config = self.localize(index, &config.display().to_string())?;
         fs::write(&config, content).map_err(text)?;
-        self.own(Path::new(&config), 0o444)
+        self.set_ownership(Path::new(&config), 0o444)
     }
 
-    fn own(&self, path: &Path, mode: u32) -> Outcome<()> {
+    fn set_ownership(&self, path: &Path, mode: u32) -> Outcome<()> {
         if let Some(user) = &self.user {
             chown(path, None, Some(user.volumes)).map_err(text)?;
         }
@@ -175,7 +175,7 @@ impl Pods {
         let mut command = tenure_tests::command(&self.binary);
         command.current_dir("/");
         for (name, value) in &self.pods[index].environment {
-            command.env(name, self.here(index, value)?);
+            command.env(name, self.localize(index, value)?);
         }
         if let Some(user) = &self.user {
             // No supplementary groups are set, because the volumes' group is the primary group.
@@ -188,7 +188,7 @@ impl Pods {
     pub fn launch(&mut self, index: usize) -> Outcome<()> {
         let mut command = self.command(index)?;
         for word in &self.pods[index].arguments {
-            command.arg(self.here(index, word)?);
+            command.arg(self.localize(index, word)?);
         }
         self.starts += 1;
         let log = format!("{}.{}", self.pods[index].name, self.starts);
@@ -207,7 +207,9 @@ impl Pods {
             self.manifests.container(),
             "/lifecycle/preStop/sleep/seconds",
         )?;
-        let process = self.processes[index].as_mut().ok_or("the pod is not running")?;
+        let process = self.processes[index]
+            .as_mut()
+            .ok_or("the pod is not running")?;
         process.terminate();
         process.wait_exit(Duration::from_secs(grace - pause))
     }
@@ -216,16 +218,16 @@ impl Pods {
     pub fn tenure(
         &self,
         index: usize,
-        words: &[&str],
+        args: &[&str],
         input: &str,
     ) -> Outcome<(Option<i32>, String)> {
-        self.tenure_as(index, words, input, None)
+        self.tenure_as(index, args, input, None)
     }
 
     fn tenure_as(
         &self,
         index: usize,
-        words: &[&str],
+        args: &[&str],
         input: &str,
         token: Option<&str>,
     ) -> Outcome<(Option<i32>, String)> {
@@ -233,25 +235,28 @@ impl Pods {
         if let Some(token) = token {
             command.env("TENURE_TOKEN", token);
         }
-        let ended = run_with_input(command.args(words), input)?;
-        let mut said = String::from_utf8_lossy(&ended.stdout).into_owned();
-        if !ended.status.success() {
-            said.push_str(&String::from_utf8_lossy(&ended.stderr));
+        let result = run_with_input(command.args(args), input)?;
+        let mut output = String::from_utf8_lossy(&result.stdout).into_owned();
+        if !result.status.success() {
+            output.push_str(&String::from_utf8_lossy(&result.stderr));
         }
-        Ok((ended.status.code(), said))
+        Ok((result.status.code(), output))
     }
 
     /// Waits until every port in the manifests has a listener, and checks the metrics port.
-    pub async fn listen_where_the_manifests_say(&mut self) -> Outcome<()> {
+    pub async fn check_ports(&mut self) -> Outcome<()> {
         let ports = list(self.manifests.container(), "/ports").to_vec();
         for index in 0..self.len() {
             for port in &ports {
                 let at = SocketAddr::new(address(index), number(port, "/containerPort")? as u16);
-                until(&format!("{at} listens"), SOON, async || {
+                wait_until(&format!("{at} listens"), WAIT_TIMEOUT, async || {
                     if let Some(process) = self.processes[index].as_mut()
-                        && let Some(end) = process.exited()
+                        && let Some(exit) = process.exited()
                     {
-                        return Ok(Err(format!("the pod exited: {end}\n{}", process.log_tail(20))));
+                        return Ok(Err(format!(
+                            "the pod exited: {exit}\n{}",
+                            process.log_tail(20)
+                        )));
                     }
                     TcpStream::connect(at).map(|_| Ok(()))
                 })
@@ -266,20 +271,22 @@ impl Pods {
     }
 
     /// Waits until each probe in the manifests returns the expected status.
-    pub async fn answer_probes(&self, index: usize, ready: bool) -> Outcome<()> {
+    pub async fn check_probes(&self, index: usize, ready: bool) -> Outcome<()> {
         for (probe, _) in PROBES {
             let at = &self.manifests.container()[probe]["grpc"];
             let service = string(at, "/service")?;
             let url = format!("http://{}:{}", address(index), number(at, "/port")?);
             let client = Client::builder().address(url).build().map_err(text)?;
-            let wanted = match probe == "readinessProbe" && !ready {
+            let expected = match probe == "readinessProbe" && !ready {
                 true => Health::NotServing,
                 false => Health::Serving,
             };
-            let what = format!("{}: {probe} gets {wanted:?}", self.pods[index].name);
-            until(&what, SOON, async || match client.health(service).await {
-                Ok(health) if health == wanted => Ok(()),
-                other => Err(format!("{other:?}")),
+            let label = format!("{}: {probe} gets {expected:?}", self.pods[index].name);
+            wait_until(&label, WAIT_TIMEOUT, async || {
+                match client.health(service).await {
+                    Ok(health) if health == expected => Ok(()),
+                    other => Err(format!("{other:?}")),
+                }
             })
             .await?;
         }
@@ -288,38 +295,42 @@ impl Pods {
 
     /// Initializes the cluster in the first pod.
     pub fn init(&self) -> Outcome<Keys> {
-        let (code, said) = self.tenure(0, &["operator", "init", "-format=json"], "")?;
-        ensure(code == Some(0), || format!("init: {said}"))?;
-        let made: Value = serde_json::from_str(&said).map_err(text)?;
-        let shares = list(&made, "/unseal_keys_b64").iter();
+        let (code, output) = self.tenure(0, &["operator", "init", "-format=json"], "")?;
+        ensure(code == Some(0), || format!("init: {output}"))?;
+        let created: Value = serde_json::from_str(&output).map_err(text)?;
+        let shares = list(&created, "/unseal_keys_b64").iter();
         Ok(Keys {
             shares: shares
                 .filter_map(Value::as_str)
                 .map(str::to_owned)
                 .collect(),
-            root: string(&made, "/root_token")?.to_owned(),
+            root: string(&created, "/root_token")?.to_owned(),
         })
     }
 
     /// Submits shares until the pod is unsealed.
     pub async fn unseal(&self, index: usize, keys: &Keys) -> Outcome<()> {
         // A new node must first find the cluster through `retry_join`.
-        until(&format!("pod {index} is unsealed"), SOON, async || {
-            for share in &keys.shares[..3] {
-                let (code, said) = self.tenure(index, &["operator", "unseal", "-"], share)?;
-                ensure(code == Some(0), || said)?;
-            }
-            let (code, said) = self.tenure(index, &["status"], "")?;
-            ensure(code == Some(0), || said)
-        })
+        wait_until(
+            &format!("pod {index} is unsealed"),
+            WAIT_TIMEOUT,
+            async || {
+                for share in &keys.shares[..3] {
+                    let (code, output) = self.tenure(index, &["operator", "unseal", "-"], share)?;
+                    ensure(code == Some(0), || output)?;
+                }
+                let (code, output) = self.tenure(index, &["status"], "")?;
+                ensure(code == Some(0), || output)
+            },
+        )
         .await
     }
 
     fn peers(&self, keys: &Keys) -> Outcome<Value> {
-        let words = ["operator", "raft", "list-peers", "-format=json"];
-        let (code, said) = self.tenure_as(0, &words, "", Some(&keys.root))?;
-        ensure(code == Some(0), || said.clone())?;
-        serde_json::from_str(&said).map_err(text)
+        let args = ["operator", "raft", "list-peers", "-format=json"];
+        let (code, output) = self.tenure_as(0, &args, "", Some(&keys.root))?;
+        ensure(code == Some(0), || output.clone())?;
+        serde_json::from_str(&output).map_err(text)
     }
 
     /// Returns the index of the active pod.
@@ -337,15 +348,15 @@ impl Pods {
     }
 
     /// Waits until every pod is an unsealed voter with the expected name and address.
-    pub async fn are_all_voters(&self, keys: &Keys) -> Outcome<()> {
-        until::<_, String>("all pods are voters", SOON, async || {
+    pub async fn wait_all_voters(&self, keys: &Keys) -> Outcome<()> {
+        wait_until::<_, String>("all pods are voters", WAIT_TIMEOUT, async || {
             let peers = self.peers(keys)?;
             let peers = list(&peers, "/data/config/servers");
             ensure(peers.len() == self.len(), || format!("{peers:?}"))?;
             for (index, pod) in self.pods.iter().enumerate() {
                 let own = peers.iter().find(|peer| peer["node_id"] == *pod.name);
                 let own = own.ok_or_else(|| format!("{} is not a member", pod.name))?;
-                let at = self.here(index, pod.variable("TENURE_CLUSTER_ADDR"))?;
+                let at = self.localize(index, pod.variable("TENURE_CLUSTER_ADDR"))?;
                 let right = own["voter"] == true
                     && own["sealed"] == false
                     && at == format!("https://{}", string(own, "/address")?);
@@ -363,7 +374,7 @@ fn get(at: SocketAddr) -> Outcome<String> {
     wait.map_err(text)?;
     let request = b"GET /metrics HTTP/1.1\r\nHost: tenure\r\nConnection: close\r\n\r\n";
     stream.write_all(request).map_err(text)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).map_err(text)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).map_err(text)?;
+    Ok(response)
 }

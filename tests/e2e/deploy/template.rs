@@ -16,7 +16,7 @@ const SECRET_WORDS: [&str; 5] = ["TOKEN", "SECRET", "PASSWORD", "SHARE", "PRIVAT
 
 /// Runs all checks of the pod template.
 pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
-    rights(manifests, found);
+    privileges(manifests, found);
     pods(manifests, found)
 }
 
@@ -24,7 +24,7 @@ pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
 fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     let (set, pod) = (&manifests.set["spec"], &manifests.template()["spec"]);
     let container = manifests.container();
-    for (what, value, wanted) in [
+    for (label, value, expected) in [
         (
             "podManagementPolicy",
             &set["podManagementPolicy"],
@@ -42,9 +42,9 @@ fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
             "ALL",
         ),
     ] {
-        found.same(what, value, &Value::from(wanted));
+        found.same(label, value, &Value::from(expected));
     }
-    for (what, value, wanted) in [
+    for (label, value, expected) in [
         (
             "runAsNonRoot",
             &pod["securityContext"]["runAsNonRoot"],
@@ -67,10 +67,10 @@ fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
         ),
         ("enableServiceLinks", &pod["enableServiceLinks"], false),
     ] {
-        found.same(what, value, &Value::from(wanted));
+        found.same(label, value, &Value::from(expected));
     }
     found.same("replicas", &manifests.replicas()?, &3);
-    let account = manifests.one("ServiceAccount", string(pod, "/serviceAccountName")?)?;
+    let account = manifests.resource("ServiceAccount", string(pod, "/serviceAccountName")?)?;
     found.same(
         "automountServiceAccountToken of the account",
         &account["automountServiceAccountToken"],
@@ -99,46 +99,48 @@ fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
             "unhealthyPodEvictionPolicy: a sealed pod votes, and would be evicted".to_owned()
         });
     }
-    let none = pod["containers"]
+    let has_one_container = pod["containers"]
         .as_array()
         .is_some_and(|all| all.len() == 1);
-    found.expect(none, || "a pod must have exactly one container".to_owned());
+    found.expect(has_one_container, || {
+        "a pod must have exactly one container".to_owned()
+    });
     Ok(())
 }
 
 /// Checks that the service account can only create token reviews.
 fn reviews(manifests: &Manifests, account: &str, found: &mut Findings) {
-    let rights: Vec<_> = ["ClusterRoleBinding", "RoleBinding", "ClusterRole", "Role"]
+    let bindings: Vec<_> = ["ClusterRoleBinding", "RoleBinding", "ClusterRole", "Role"]
         .into_iter()
         .flat_map(|kind| manifests.kind(kind))
-        .map(|right| {
-            let (role, subjects) = (&right["roleRef"], list(right, "/subjects"));
+        .map(|binding| {
+            let (role, subjects) = (&binding["roleRef"], list(binding, "/subjects"));
             let subjects = subjects
                 .iter()
                 .map(|subject| [&subject["kind"], &subject["name"]]);
             json!([role["kind"], role["name"], subjects.collect::<Vec<_>>()])
         })
         .collect();
-    let wanted = json!([
+    let expected = json!([
         "ClusterRole",
         "system:auth-delegator",
         [["ServiceAccount", account]]
     ]);
-    found.same("RBAC bindings", &rights, &vec![wanted]);
+    found.same("RBAC bindings", &bindings, &vec![expected]);
 }
 
 /// Checks that no pod has host privileges and that no secret is written in a manifest.
-fn rights(manifests: &Manifests, found: &mut Findings) {
+fn privileges(manifests: &Manifests, found: &mut Findings) {
     let (pod, container) = (&manifests.template()["spec"], manifests.container());
     let security = &container["securityContext"];
-    for (what, value) in [
+    for (label, value) in [
         ("privileged", &security["privileged"]),
         ("hostNetwork", &pod["hostNetwork"]),
         ("hostPID", &pod["hostPID"]),
         ("hostIPC", &pod["hostIPC"]),
     ] {
         found.expect(value.is_null() || value == false, || {
-            format!("{what} is {value}")
+            format!("{label} is {value}")
         });
     }
     let added = &security["capabilities"]["add"];
@@ -164,7 +166,9 @@ fn bytes(size: &str) -> Outcome<u64> {
         .iter()
         .find_map(|(unit, power)| Some((size.strip_suffix(unit)?, power)))
         .unwrap_or((size, &0));
-    let number: u64 = number.parse().map_err(|_| format!("{size} is not a valid size"))?;
+    let number: u64 = number
+        .parse()
+        .map_err(|_| format!("{size} is not a valid size"))?;
     Ok(number << power)
 }
 
@@ -176,8 +180,10 @@ fn memory_holds_the_bodies(container: &Value, found: &mut Findings) -> Outcome<(
     let listeners = calls * limits::REQUEST_BYTES_FREE;
     let needed = BASE_BYTES + bodies + listeners as u64;
     found.expect(needed <= limit, || {
-        format!("a memory limit of {limit} bytes is less than the {needed} that request bodies \
-             can use")
+        format!(
+            "a memory limit of {limit} bytes is less than the {needed} that request bodies \
+             can use"
+        )
     });
     Ok(())
 }

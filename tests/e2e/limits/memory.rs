@@ -3,12 +3,12 @@
 use serde_json::json;
 use tenure_client::proto::{KeepAliveRequest, LookupSelfRequest, ReadRequest, WriteRequest};
 use tenure_proto::Rpc;
-use tenure_tests::server_cluster::{Outcome, SOON, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::client::{Call, Protocol};
 use super::{Node, WINDOW, lookup_self, start_all};
 use crate::ensure;
-use crate::streams::granted;
+use crate::streams::grant_lease;
 
 /// Returns `request` with an unknown field appended, which the server skips.
 pub fn padded<R: Rpc>(request: &R, padding: Vec<u8>) -> Call {
@@ -34,7 +34,7 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
         let client = node.client_at(protocol, source, WINDOW);
         let mut pending = Vec::new();
         // Requests are added until one is rejected. The rest of the budget is then below SIZE.
-        until("a request is rejected", SOON, async || {
+        wait_until("a request is rejected", WAIT_TIMEOUT, async || {
             if pending.len() <= limit / SIZE {
                 pending.push(start_all(std::slice::from_ref(&client), &stalled, 1));
             }
@@ -45,9 +45,9 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
             format!("{protocol:?}: rejected below the limit")
         })?;
         let probe = node.client_at(Protocol::GrpcGzip, source, WINDOW);
-        until(
+        wait_until(
             "a compressed request counts with its real size",
-            SOON,
+            WAIT_TIMEOUT,
             async || {
                 // Requests that were rejected together have left a gap.
                 pending.push(start_all(std::slice::from_ref(&client), &stalled, 1));
@@ -68,10 +68,10 @@ async fn idle_streams_hold_no_bytes(node: &mut Node, limit: usize) -> Outcome<()
     let owner = node
         .cluster
         .node(0)?
-        .client_of(&tenure_client::Secret::new(node.token.clone()));
+        .client_with_token(&tenure_client::Secret::new(node.token.clone()));
     let request = KeepAliveRequest {
         renewals: vec![tenure_client::proto::LeaseRenewal {
-            lease_id: granted(&owner, "limits", 3600).await?,
+            lease_id: grant_lease(&owner, "limits", 3600).await?,
             increment: None,
         }],
         tokens: Vec::new(),
@@ -125,7 +125,7 @@ pub async fn response_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
     for (index, client) in clients.iter().enumerate() {
         let reader = async || client.expect_ok(&read).await;
         unread.swap_remove(index);
-        unread.push(until("the bytes are released", SOON, reader).await?);
+        unread.push(wait_until("the bytes are released", WAIT_TIMEOUT, reader).await?);
     }
     Ok(())
 }

@@ -13,13 +13,15 @@ use std::path::PathBuf;
 
 use tenure_client::proto::{CreateTokenRequest, LookupSelfRequest};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 use tokio::task::JoinSet;
 
 use self::client::{Call, Client, Protocol, Reply};
-use crate::crowds::allow_files;
-use crate::ready::shown;
-use crate::{ensure, make, run, text, wish};
+use crate::crowds::raise_file_limit;
+use crate::ready::metric_value;
+use crate::{create_token, ensure, run, text, token_request};
 
 const PAGE: &str = include_str!("../../../docs/limits.md");
 /// The node aborts if it allocates more than this.
@@ -39,7 +41,7 @@ macro_rules! rows {
                     let mut node = Node::spawn(scenario).await?;
                     $module::$test(&mut node, documented_limit($row)).await?;
                     let peak = node.peak_memory()?;
-                    scenario.say(format!("peak memory: {} MiB", peak >> 20));
+                    scenario.log(format!("peak memory: {} MiB", peak >> 20));
                     ensure(peak < PEAK_MEMORY_MAX, || format!("peak memory: {peak} bytes"))
                 });
             }
@@ -104,7 +106,7 @@ struct Node {
 
 impl Node {
     async fn spawn(scenario: &Scenario) -> Outcome<Self> {
-        allow_files()?;
+        raise_file_limit()?;
         let script = format!("ulimit -d {MEMORY_CAP_KIB} && exec \"$@\"");
         let options = ServerOptions {
             tls: false,
@@ -134,9 +136,9 @@ impl Node {
     async fn new_token(&self) -> Outcome<String> {
         let request = CreateTokenRequest {
             policies: vec!["user".to_owned()],
-            ..wish("user")
+            ..token_request("user")
         };
-        let (token, _) = make(&self.cluster.client()?, request).await?;
+        let (token, _) = create_token(&self.cluster.client()?, request).await?;
         Ok(token.expose().to_owned())
     }
 
@@ -171,11 +173,11 @@ impl Node {
     }
 
     async fn metric(&self, name: &str) -> Outcome<usize> {
-        Ok(shown(self.cluster.node(0)?, name).await? as usize)
+        Ok(metric_value(self.cluster.node(0)?, name).await? as usize)
     }
 
     async fn wait_for_metric(&self, name: &str, expected: usize) -> Outcome<()> {
-        until(&format!("{name} is {expected}"), SOON, async || {
+        wait_until(&format!("{name} is {expected}"), WAIT_TIMEOUT, async || {
             let value = self.metric(name).await?;
             ensure(value == expected, || value.to_string())
         })

@@ -6,7 +6,7 @@ use tenure_proto::internal::{ChallengeRequest, join_service_client::JoinServiceC
 use tenure_raft::identity::NodeKey;
 use tenure_raft::peers::{JoinPin, Peers};
 use tenure_raft::tls::PeerTlsOptions;
-use tenure_tests::server_cluster::{Outcome, SOON, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::Node;
 use super::client::connect;
@@ -29,7 +29,7 @@ pub async fn peer_handshakes(node: &mut Node, limit: usize) -> Outcome<()> {
     };
     ensure(!has_evicted()?, || "evicted below the limit".into())?;
     // On a busy machine, the oldest handshakes may time out, and have to be replaced.
-    until("a handshake is evicted", SOON, async || {
+    wait_until("a handshake is evicted", WAIT_TIMEOUT, async || {
         for _ in 0..limit / 4 {
             silent.push(connect(source, port).await?);
         }
@@ -63,14 +63,18 @@ pub async fn non_member_connections(node: &mut Node, limit: usize) -> Outcome<()
         u32::from_ne_bytes(ip.octets()),
         address.port()
     );
-    until("the excess connections are closed", SOON, async || {
-        let sockets = std::fs::read_to_string("/proc/net/tcp").map_err(text)?;
-        let established = sockets.lines().filter(|line| {
-            let fields: Vec<_> = line.split_whitespace().collect();
-            fields[1] == local && fields[3] == "01"
-        });
-        let established = established.count();
-        ensure(established == limit, || format!("{established} are open"))
-    })
+    wait_until(
+        "the excess connections are closed",
+        WAIT_TIMEOUT,
+        async || {
+            let sockets = std::fs::read_to_string("/proc/net/tcp").map_err(text)?;
+            let established = sockets.lines().filter(|line| {
+                let fields: Vec<_> = line.split_whitespace().collect();
+                fields[1] == local && fields[3] == "01"
+            });
+            let established = established.count();
+            ensure(established == limit, || format!("{established} are open"))
+        },
+    )
     .await
 }

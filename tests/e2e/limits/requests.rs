@@ -9,7 +9,7 @@ use tonic::Code;
 use super::Node;
 use super::client::{Call, Protocol};
 use super::memory::padded;
-use crate::{ensure, make};
+use crate::{create_token, ensure};
 
 pub async fn request_size(node: &mut Node, limit: usize) -> Outcome<()> {
     node.unseal().await?;
@@ -82,8 +82,15 @@ pub async fn token_depth(node: &mut Node, limit: usize) -> Outcome<()> {
     node.unseal().await?;
     let mut chain = vec![node.cluster.root()];
     while chain.len() <= limit {
-        let parent = node.cluster.node(0)?.client_of(&chain[chain.len() - 1]);
-        chain.push(make(&parent, CreateTokenRequest::default()).await?.0);
+        let parent = node
+            .cluster
+            .node(0)?
+            .client_with_token(&chain[chain.len() - 1]);
+        chain.push(
+            create_token(&parent, CreateTokenRequest::default())
+                .await?
+                .0,
+        );
     }
     let create = Call::grpc(&CreateTokenRequest::default()).post("auth/token/create", &json!({}));
     for protocol in Protocol::ALL {

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use tenure_client::proto::{KeepAliveRequest, WatchRequest};
-use tenure_tests::server_cluster::{Outcome, SOON, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 
@@ -65,7 +65,7 @@ pub async fn watched_tokens(node: &mut Node, limit: usize) -> Outcome<()> {
     }
     open.pop();
     let reopen = async || clients[0].expect_ok(&full).await.map(drop);
-    until("the tokens are released", SOON, reopen).await
+    wait_until("the tokens are released", WAIT_TIMEOUT, reopen).await
 }
 
 pub async fn health_watches(node: &mut Node, limit: usize) -> Outcome<()> {

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use tenure_client::proto::{CreateTokenRequest, MountRequest, WriteRequest};
 use tenure_client::{Client, Health, Secret};
 use tenure_tests::server_cluster::{
-    Outcome, SOON, ServerCluster, ServerOptions, Traffic, tenure_binary, until,
+    Outcome, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 use tenure_tests::{Process, Scenario};
 
-use crate::{ALL, ensure, make, seconds, start, text, wish};
+use crate::{ALL, create_token, ensure, seconds, start, text, token_request};
 
 /// How long a healthy majority may take to serve. The guarantee is five seconds, which a test that
 /// runs alone checks. The rest is for other tests on the same cores.
@@ -51,11 +51,11 @@ impl<'a> Checker<'a> {
         let periodic = CreateTokenRequest {
             ttl: None,
             period: seconds(TTL_SECONDS),
-            ..wish("renewer")
+            ..token_request("renewer")
         };
-        let (token, _) = make(&root, periodic).await?;
+        let (token, _) = create_token(&root, periodic).await?;
         let client = root.with_token(token.clone()).map_err(text)?;
-        let lease = crate::streams::granted(&client, "job", TTL_SECONDS).await?;
+        let lease = crate::streams::grant_lease(&client, "job", TTL_SECONDS).await?;
 
         let ca = scenario.dir().join("ca.pem");
         std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
@@ -86,7 +86,7 @@ impl<'a> Checker<'a> {
                 .root_at(*index)?
                 .with_retry_window(Duration::ZERO);
             let what = format!("node {index} serves");
-            until(&what, SERVES_WITHIN, async || {
+            wait_until(&what, SERVES_WITHIN, async || {
                 round_trip(&client, bytes).await
             })
             .await?;
@@ -94,7 +94,7 @@ impl<'a> Checker<'a> {
                 self.first_served = Instant::now();
             }
             self.scenario
-                .say(format!("{what} after {} ms", began.elapsed().as_millis()));
+                .log(format!("{what} after {} ms", began.elapsed().as_millis()));
         }
         for index in nodes {
             let node = self.cluster.node(*index)?;
@@ -115,7 +115,7 @@ impl<'a> Checker<'a> {
                     .root_at(index)?
                     .with_retry_window(Duration::ZERO);
                 let what = format!("idle node {index} serves a read");
-                until(&what, IDLE_READ_WITHIN, async || client.lookup_self().await).await?;
+                wait_until(&what, IDLE_READ_WITHIN, async || client.lookup_self().await).await?;
             }
         }
         self.traffic.set_suspended(false);
@@ -158,7 +158,7 @@ async fn round_trip(client: &Client, bytes: usize) -> Outcome<()> {
 /// Waits until a node is not ready and names `kind` as the cause.
 pub async fn has_problem(cluster: &ServerCluster, index: usize, kind: &str) -> Outcome<()> {
     let node = cluster.node(index)?;
-    until(kind, SOON, async || {
+    wait_until(kind, WAIT_TIMEOUT, async || {
         let problems = node.status().await.map_err(text)?.problems;
         ensure(problems.iter().any(|problem| problem.kind == kind), || {
             format!("{problems:?}")

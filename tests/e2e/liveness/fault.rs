@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tenure_tests::server_cluster::{Link, Outcome, SOON, until};
+use tenure_tests::server_cluster::{Link, Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::check::{Checker, has_problem};
 use crate::{ALL, ensure, others, text};
@@ -110,13 +110,19 @@ impl Fault {
             }
             Self::Seal => {
                 let client = cluster.root_at(victim)?;
-                until("the node is sealed", SOON, async || client.seal().await).await?;
+                wait_until("the node is sealed", WAIT_TIMEOUT, async || {
+                    client.seal().await
+                })
+                .await?;
                 checker.serves(&others(victim), SMALL_BYTES).await?;
                 checker.cluster.unseal(victim).await?;
             }
             Self::StepDown => {
                 let client = cluster.client()?;
-                until("a step-down", SOON, async || client.step_down().await).await?;
+                wait_until("a step-down", WAIT_TIMEOUT, async || {
+                    client.step_down().await
+                })
+                .await?;
             }
             Self::FailedTransfer => began = fail_a_transfer(checker, leader).await?,
         }
@@ -168,12 +174,16 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<In
     let ([dead, sealed], cluster) = (others(leader), &mut checker.cluster);
     cluster.restart(sealed).await?;
     let name = cluster.node(sealed)?.name.clone();
-    until("the leader sees the sealed node", SOON, async || {
-        let state = cluster.member(sealed).await?.state;
-        ensure(state.is_some_and(|state| state.sealed), || {
-            format!("{name} is not sealed")
-        })
-    })
+    wait_until(
+        "the leader sees the sealed node",
+        WAIT_TIMEOUT,
+        async || {
+            let state = cluster.member(sealed).await?.state;
+            ensure(state.is_some_and(|state| state.sealed), || {
+                format!("{name} is not sealed")
+            })
+        },
+    )
     .await?;
     // The target looks healthy and caught up until the transfer reaches it.
     cluster.hardware(dead)?.set_link(Link {
@@ -188,7 +198,7 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<In
             .map_or(0, |log| log.matches("handing over leadership").count())
     };
     let before = transfers();
-    until("the transfer begins", SOON, async || {
+    wait_until("the transfer begins", WAIT_TIMEOUT, async || {
         ensure(transfers() > before || step_down.is_finished(), || {
             "not yet".into()
         })

@@ -5,18 +5,18 @@ mod fault;
 
 use std::time::Duration;
 
-use tenure_tests::server_cluster::{Link, Outcome, SOON, ServerOptions, until};
+use tenure_tests::server_cluster::{Link, Outcome, ServerOptions, WAIT_TIMEOUT, wait_until};
 use tenure_tests::{Random, Scenario};
 
 use self::check::{Checker, has_problem};
 use self::fault::{Fault, HANG, Target};
-use crate::{ensure, make, run, start, text, wish};
+use crate::{create_token, ensure, run, start, text, token_request};
 
 /// Applies each fault in turn to one cluster, and checks liveness during it and safety at the end.
 async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> Outcome<()> {
     let mut checker = Checker::start(scenario).await?;
     for (fault, target) in rounds {
-        scenario.say(format!("{fault:?} on {target:?}"));
+        scenario.log(format!("{fault:?} on {target:?}"));
         fault.survive(&mut checker, *target).await?;
     }
     checker.finish().await
@@ -80,7 +80,7 @@ fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
         ] {
             let outage = fault.survive(&mut checker, Target::Leader).await?;
             let report = format!("{fault:?}: an outage of {} ms", outage.as_millis());
-            scenario.say(report.clone());
+            scenario.log(report.clone());
             ensure(outage <= Duration::from_secs(5), || report)?;
         }
         checker.finish().await
@@ -98,9 +98,9 @@ fn a_single_node_reports_its_hung_disk() {
         let client = cluster
             .client()?
             .with_retry_window(Duration::ZERO)
-            .with_deadline(SOON);
+            .with_deadline(WAIT_TIMEOUT);
         cluster.hardware(0)?.set_sync_delay(HANG);
-        let error = client.create_token(wish("hung")).await.err();
+        let error = client.create_token(token_request("hung")).await.err();
         let error = error.ok_or("a write succeeded without an fsync")?;
         let is_prompt = error.code() == tonic::Code::Unavailable;
         ensure(
@@ -110,13 +110,13 @@ fn a_single_node_reports_its_hung_disk() {
         has_problem(&cluster, 0, "disk_stalled").await?;
         // It recovers, and it also becomes active again after a restart on a slow disk.
         cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
-        cluster.wait_writable(SOON).await?;
+        cluster.wait_writable(WAIT_TIMEOUT).await?;
         cluster.restart(0).await?;
         cluster
             .hardware(0)?
             .set_sync_delay(Duration::from_millis(250));
         cluster.unseal(0).await?;
-        cluster.wait_writable(SOON).await
+        cluster.wait_writable(WAIT_TIMEOUT).await
     });
 }
 
@@ -130,12 +130,14 @@ fn a_forwarded_write_fails_when_its_leader_is_replaced() {
         let client = cluster
             .root_at(standby)?
             .with_retry_window(Duration::ZERO)
-            .with_deadline(SOON);
-        make(&client, wish("opens the connection")).await?;
+            .with_deadline(WAIT_TIMEOUT);
+        create_token(&client, token_request("opens the connection")).await?;
         cluster.node_mut(leader)?.process()?.pause();
         // The keepalive of the connection would take 15 seconds.
-        let write =
-            tokio::time::timeout(Duration::from_secs(12), client.create_token(wish("lost")));
+        let write = tokio::time::timeout(
+            Duration::from_secs(12),
+            client.create_token(token_request("lost")),
+        );
         let error = write
             .await
             .map_err(text)?
@@ -165,10 +167,10 @@ fn a_distant_standby_reads_beside_revocations() {
         let (writer, reader) = (cluster.root_at(leader)?, cluster.root_at(standby)?);
         let revoke = async {
             loop {
-                let (parent, _) = make(&writer, wish("parent")).await?;
-                make(
+                let (parent, _) = create_token(&writer, token_request("parent")).await?;
+                create_token(
                     &writer.with_token(parent.clone()).map_err(text)?,
-                    wish("child"),
+                    token_request("child"),
                 )
                 .await?;
                 writer.revoke_token(&parent).await.map_err(text)?;
@@ -176,7 +178,7 @@ fn a_distant_standby_reads_beside_revocations() {
         };
         let read = async {
             for _ in 0..5 {
-                until("a read", SOON, async || reader.lookup_self().await).await?;
+                wait_until("a read", WAIT_TIMEOUT, async || reader.lookup_self().await).await?;
             }
             Ok(())
         };

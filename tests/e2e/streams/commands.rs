@@ -3,11 +3,13 @@
 use std::process::{Command, Output};
 
 use tenure_client::Secret;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, tenure_binary, until};
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, WAIT_TIMEOUT, tenure_binary, wait_until,
+};
 use tenure_tests::{Process, Scenario};
 
-use super::granted;
-use crate::{ensure, make, run, run_with_input, seconds, text, three, wish};
+use super::grant_lease;
+use crate::{create_token, ensure, run, run_with_input, seconds, text, three_nodes, token_request};
 
 /// The exit code after Ctrl-C.
 const INTERRUPTED: i32 = 130;
@@ -32,7 +34,7 @@ fn command(
     Ok(command)
 }
 
-fn said(output: &Output) -> String {
+fn describe(output: &Output) -> String {
     let out = String::from_utf8_lossy(&output.stdout);
     format!(
         "{}: {out}{}",
@@ -54,11 +56,11 @@ fn lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
 
 /// The command prints each event once, even across a failover, and exits on Ctrl-C.
 #[test]
-fn a_watch_by_the_program() {
+fn cli_watch_prints_each_event_once() {
     run(
-        "streams::commands::cli_watch_prints_each_event_once",
+        "streams::commands::cli_watch_prints_each_event",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let root = cluster.root();
             let watching = command(
                 scenario,
@@ -74,64 +76,67 @@ fn a_watch_by_the_program() {
                     cluster.node_mut(active)?.kill();
                     cluster.wait_active().await?;
                 }
-                ids.push(granted(&client, &format!("cli/{number}"), 3600).await?);
+                ids.push(grant_lease(&client, &format!("cli/{number}"), 3600).await?);
             }
             client.revoke_lease(&ids[0]).await.map_err(text)?;
-            let mut wanted: Vec<_> = ids.iter().map(|id| format!("granted {id}")).collect();
-            wanted.push(format!("revoked {}", ids[0]));
-            until("all events are printed", SOON, async || {
-                if let Some(end) = watch.exited() {
-                    return Ok(Err(format!("the command exited: {end} {}", watch.log_tail(9))));
+            let mut expected: Vec<_> = ids.iter().map(|id| format!("granted {id}")).collect();
+            expected.push(format!("revoked {}", ids[0]));
+            wait_until("all events are printed", WAIT_TIMEOUT, async || {
+                if let Some(exit) = watch.exited() {
+                    return Ok(Err(format!(
+                        "the command exited: {exit} {}",
+                        watch.log_tail(9)
+                    )));
                 }
                 let word = |line: &serde_json::Value, key: &str| {
                     line[key].as_str().unwrap_or_default().to_owned()
                 };
-                let shown: Vec<_> = lines(&watch)?
+                let actual: Vec<_> = lines(&watch)?
                     .iter()
                     .map(|line| format!("{} {}", word(line, "event"), word(line, "lease_id")))
                     .collect();
-                if shown == wanted {
+                if actual == expected {
                     return Ok(Ok(()));
                 }
-                Err(format!("{shown:?}"))
+                Err(format!("{actual:?}"))
             })
             .await??;
             watch.interrupt();
-            let end = watch.wait_exit(SOON)?;
-            ensure(end.code() == Some(INTERRUPTED), || end.to_string())?;
+            let exit = watch.wait_exit(WAIT_TIMEOUT)?;
+            ensure(exit.code() == Some(INTERRUPTED), || exit.to_string())?;
             // A token without permission makes the command fail.
             let without = tenure_client::proto::CreateTokenRequest {
                 no_default_policy: true,
-                ..wish("watcher")
+                ..token_request("watcher")
             };
-            let (token, _) = make(&client, without).await?;
+            let (token, _) = create_token(&client, without).await?;
             client.delete_policy("service").await.map_err(text)?;
             let mut denied = command(scenario, &cluster, &token, &["lease", "watch", "cli"])?;
             let output = run_with_input(&mut denied, "")?;
-            ensure(output.status.code() == Some(2), || said(&output))
+            ensure(output.status.code() == Some(2), || describe(&output))
         },
     );
 }
 
 /// The command keeps leases alive across a failover, and exits once none is left.
 #[test]
-fn leases_kept_alive_by_the_program() {
+fn cli_keep_alive_renews_across_failover() {
     run(
-        "streams::commands::cli_keep_alive_renews_across_failover",
+        "streams::commands::cli_keep_alive_renews_across",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
             let brief = tenure_client::proto::CreateTokenRequest {
                 ttl: seconds(10),
-                ..wish("keeper")
+                ..token_request("keeper")
             };
-            let (token, accessor) = make(&root, brief).await?;
+            let (token, accessor) = create_token(&root, brief).await?;
             let own = cluster.client()?.with_token(token.clone()).map_err(text)?;
             let (first, second) = (
-                granted(&own, "kept/first", 10).await?,
-                granted(&own, "kept/second", 10).await?,
+                grant_lease(&own, "kept/first", 10).await?,
+                grant_lease(&own, "kept/second", 10).await?,
             );
-            let words = [
+            let args = [
                 "lease",
                 "keep-alive",
                 "-and-token",
@@ -139,29 +144,30 @@ fn leases_kept_alive_by_the_program() {
                 &first,
                 &second,
             ];
-            let keeping = command(scenario, &cluster, &token, &words)?;
-            let mut keeping = Process::spawn(keeping, &scenario.logs(), "keep").map_err(text)?;
+            let keep_alive = command(scenario, &cluster, &token, &args)?;
+            let mut keep_alive =
+                Process::spawn(keep_alive, &scenario.logs(), "keep").map_err(text)?;
             tokio::time::sleep(std::time::Duration::from_secs(4)).await;
             let active = cluster.wait_active().await?;
             cluster.node_mut(active)?.kill();
             tokio::time::sleep(std::time::Duration::from_secs(12)).await;
             for id in [&first, &second] {
                 let alive = root.lookup_lease(id).await;
-                alive.map_err(|error| format!("{error} {}", keeping.log_tail(20)))?;
+                alive.map_err(|error| format!("{error} {}", keep_alive.log_tail(20)))?;
             }
             root.lookup_accessor(&accessor).await.map_err(text)?;
             root.revoke_token(&token).await.map_err(text)?;
-            let end = keeping.wait_exit(SOON)?;
-            ensure(end.code() == Some(2), || end.to_string())?;
-            let mut gone: Vec<_> = lines(&keeping)?
+            let exit = keep_alive.wait_exit(WAIT_TIMEOUT)?;
+            ensure(exit.code() == Some(2), || exit.to_string())?;
+            let mut gone: Vec<_> = lines(&keep_alive)?
                 .into_iter()
                 .filter(|line| line["event"] == "gone")
                 .map(|line| line["lease_id"].as_str().unwrap_or("token").to_owned())
                 .collect();
             gone.sort();
-            let mut wanted = vec![first, second, "token".to_owned()];
-            wanted.sort();
-            ensure(gone == wanted, || keeping.log_tail(20))?;
+            let mut expected = vec![first, second, "token".to_owned()];
+            expected.sort();
+            ensure(gone == expected, || keep_alive.log_tail(20))?;
             // Lease IDs can also come from standard input.
             let mut unknown = command(
                 scenario,
@@ -171,8 +177,8 @@ fn leases_kept_alive_by_the_program() {
             )?;
             let output = run_with_input(&mut unknown, "no/such/lease\nand/this\n")?;
             ensure(
-                output.status.code() == Some(2) && said(&output).contains("gone  and/this"),
-                || said(&output),
+                output.status.code() == Some(2) && describe(&output).contains("gone  and/this"),
+                || describe(&output),
             )
         },
     );

@@ -8,8 +8,8 @@ use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest, LeaseRenewal};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, in_parallel};
 use tokio::time::Instant;
 
-use super::granted;
-use crate::{ensure, make, run, seconds, text, three, wish};
+use super::grant_lease;
+use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
 
 const LEASES: usize = 2_000;
 /// The TTL that each renewal grants. Leases start with twice this, and would expire during the test
@@ -30,7 +30,7 @@ async fn fill(cluster: &ServerCluster, token: &Secret) -> Outcome<Vec<String>> {
     in_parallel((0..LEASES).collect(), 32, |number| {
         let (client, ids) = (client.clone(), std::sync::Arc::clone(&ids));
         async move {
-            let id = granted(&client, &format!("fleet/{number}"), 2 * TTL).await?;
+            let id = grant_lease(&client, &format!("fleet/{number}"), 2 * TTL).await?;
             ids.lock().map_err(text)?.push(id);
             Ok(())
         }
@@ -43,25 +43,25 @@ async fn fill(cluster: &ServerCluster, token: &Secret) -> Outcome<Vec<String>> {
 /// One stream keeps 2,000 leases alive past their TTL while the active node is killed. Fails if
 /// renewals are acknowledged without being committed.
 #[test]
-fn thousands_over_a_failover() {
+fn thousands_of_leases_survive_failover() {
     run(
-        "streams::keep_alive::thousands_of_leases_survive_failover",
+        "streams::keep_alive::thousands_of_leases_survive",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
-            let (token, _) = make(&cluster.client()?, wish("fleet")).await?;
+            let mut cluster = three_nodes(scenario).await?;
+            let (token, _) = create_token(&cluster.client()?, token_request("fleet")).await?;
             let ids = fill(&cluster, &token).await?;
             let active = cluster.wait_active().await?;
             let client = cluster.client()?.with_token(token.clone()).map_err(text)?;
             let mut keep_alive = client.with_deadline(Duration::from_secs(30)).keep_alive();
-            let (began, mut rounds, mut longest) = (Instant::now(), 0, Duration::ZERO);
-            while began.elapsed() < Duration::from_secs(2 * TTL.unsigned_abs()) {
+            let (started_at, mut rounds, mut longest) = (Instant::now(), 0, Duration::ZERO);
+            while started_at.elapsed() < Duration::from_secs(2 * TTL.unsigned_abs()) {
                 if rounds == 2 {
                     cluster.node_mut(active)?.kill();
-                    scenario.say("the active node is killed");
+                    scenario.log("the active node is killed");
                 }
-                let asked = Instant::now();
+                let started = Instant::now();
                 let results = keep_alive.renew(renewals(&ids)).await.map_err(text)?;
-                longest = longest.max(asked.elapsed());
+                longest = longest.max(started.elapsed());
                 let bad = results.iter().find(|result| !result.reason.is_empty());
                 ensure(bad.is_none() && results.len() == LEASES, || {
                     format!("{bad:?}")
@@ -69,7 +69,7 @@ fn thousands_over_a_failover() {
                 rounds += 1;
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }
-            scenario.say(format!(
+            scenario.log(format!(
                 "{rounds} rounds of {LEASES}, the longest took {longest:?}"
             ));
             let count = cluster
@@ -104,69 +104,72 @@ fn thousands_over_a_failover() {
 /// Revoked, foreign, non-renewable, malformed and duplicate lease IDs each get their own error, in
 /// order, and the others are renewed. Each message consumes one use of the token.
 #[test]
-fn one_by_one() {
-    run("streams::keep_alive::errors_are_reported_per_lease", async |scenario| {
-        let cluster = three(scenario).await?;
-        let root = cluster.client()?;
-        let (owner, _) = make(&root, wish("owner")).await?;
-        let own = cluster.node(1)?.client_of(&owner);
-        let good = granted(&own, "one/good", 3600).await?;
-        let over = granted(&own, "one/over", 3600).await?;
-        own.revoke_lease(&over).await.map_err(text)?;
-        let foreign = granted(&root, "one/foreign", 3600).await?;
-        let fixed = GrantLeaseRequest {
-            path: "one/fixed".into(),
-            renewable: Some(false),
-            ..GrantLeaseRequest::default()
-        };
-        let fixed = own.grant_lease(fixed).await.map_err(text)?.lease_id;
-        let ids = [
-            good.clone(),
-            over,
-            foreign,
-            fixed,
-            "nothing".into(),
-            good.clone(),
-        ];
-        for index in 0..3 {
-            let mut keep_alive = cluster.node(index)?.client_of(&owner).keep_alive();
-            let results = keep_alive.renew(renewals(&ids)).await.map_err(text)?;
-            let reasons: Vec<_> = results
-                .iter()
-                .map(|result| result.reason.as_str())
-                .collect();
-            let wanted = [
-                "",
-                "LEASE_NOT_FOUND",
-                "LEASE_NOT_FOUND",
-                "LEASE_NOT_RENEWABLE",
-                "INVALID_ARGUMENT",
-                "INVALID_ARGUMENT",
+fn errors_are_reported_per_lease() {
+    run(
+        "streams::keep_alive::errors_are_reported_per_lease",
+        async |scenario| {
+            let cluster = three_nodes(scenario).await?;
+            let root = cluster.client()?;
+            let (owner, _) = create_token(&root, token_request("owner")).await?;
+            let own = cluster.node(1)?.client_with_token(&owner);
+            let valid = grant_lease(&own, "one/good", 3600).await?;
+            let revoked = grant_lease(&own, "one/over", 3600).await?;
+            own.revoke_lease(&revoked).await.map_err(text)?;
+            let foreign = grant_lease(&root, "one/foreign", 3600).await?;
+            let fixed = GrantLeaseRequest {
+                path: "one/fixed".into(),
+                renewable: Some(false),
+                ..GrantLeaseRequest::default()
+            };
+            let fixed = own.grant_lease(fixed).await.map_err(text)?.lease_id;
+            let ids = [
+                valid.clone(),
+                revoked,
+                foreign,
+                fixed,
+                "nothing".into(),
+                valid.clone(),
             ];
-            ensure(reasons == wanted, || format!("node {index}: {reasons:?}"))?;
-            let left = results[0].lease_duration.map(|left| left.seconds);
-            ensure(left == Some(TTL), || format!("{left:?}"))?;
-        }
-        let few = CreateTokenRequest {
-            num_uses: Some(3),
-            ..wish("few")
-        };
-        let (few, _) = make(&root, few).await?;
-        let few = cluster.node(2)?.client_of(&few);
-        let id = granted(&few, "one/few", 3600).await?;
-        let mut keep_alive = few.keep_alive();
-        keep_alive
-            .renew(renewals(std::slice::from_ref(&id)))
-            .await
-            .map_err(text)?;
-        let _ = keep_alive.renew(renewals(std::slice::from_ref(&id))).await;
-        let error = keep_alive
-            .renew(renewals(&[id]))
-            .await
-            .err()
-            .ok_or("a token was used beyond its limit")?;
-        ensure(error.reason() == Some("INVALID_TOKEN"), || {
-            error.to_string()
-        })
-    });
+            for index in 0..3 {
+                let mut keep_alive = cluster.node(index)?.client_with_token(&owner).keep_alive();
+                let results = keep_alive.renew(renewals(&ids)).await.map_err(text)?;
+                let reasons: Vec<_> = results
+                    .iter()
+                    .map(|result| result.reason.as_str())
+                    .collect();
+                let expected = [
+                    "",
+                    "LEASE_NOT_FOUND",
+                    "LEASE_NOT_FOUND",
+                    "LEASE_NOT_RENEWABLE",
+                    "INVALID_ARGUMENT",
+                    "INVALID_ARGUMENT",
+                ];
+                ensure(reasons == expected, || format!("node {index}: {reasons:?}"))?;
+                let left = results[0].lease_duration.map(|left| left.seconds);
+                ensure(left == Some(TTL), || format!("{left:?}"))?;
+            }
+            let limited = CreateTokenRequest {
+                num_uses: Some(3),
+                ..token_request("few")
+            };
+            let (limited, _) = create_token(&root, limited).await?;
+            let limited = cluster.node(2)?.client_with_token(&limited);
+            let id = grant_lease(&limited, "one/few", 3600).await?;
+            let mut keep_alive = limited.keep_alive();
+            keep_alive
+                .renew(renewals(std::slice::from_ref(&id)))
+                .await
+                .map_err(text)?;
+            let _ = keep_alive.renew(renewals(std::slice::from_ref(&id))).await;
+            let error = keep_alive
+                .renew(renewals(&[id]))
+                .await
+                .err()
+                .ok_or("a token was used beyond its limit")?;
+            ensure(error.reason() == Some("INVALID_TOKEN"), || {
+                error.to_string()
+            })
+        },
+    );
 }

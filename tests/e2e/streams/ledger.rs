@@ -13,47 +13,51 @@ use tenure_tests::server_cluster::Outcome;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::{granted, opened, watch};
-use crate::{ensure, run, text, three};
+use super::{grant_lease, open_watch, watch};
+use crate::{ensure, run, text, three_nodes};
 
 /// The outcomes that a client observed for one lease.
 #[derive(Default)]
-struct Life {
+struct LeaseHistory {
     renewed: usize,
     /// Renewals with an unknown outcome.
-    perhaps_renewed: usize,
+    maybe_renewed: usize,
     revoked: bool,
-    perhaps_revoked: bool,
+    maybe_revoked: bool,
 }
 
-async fn work(client: Client, number: usize, stop: Arc<AtomicBool>) -> BTreeMap<String, Life> {
-    let mut lives = BTreeMap::new();
+async fn work(
+    client: Client,
+    number: usize,
+    stop: Arc<AtomicBool>,
+) -> BTreeMap<String, LeaseHistory> {
+    let mut histories = BTreeMap::new();
     let mut count = 0;
     while !stop.load(Ordering::Relaxed) {
         count += 1;
         // A grant with an unknown outcome has no lease ID, so its events are not compared.
-        let Ok(id) = granted(&client, &format!("ledger/{number}/{count}"), 3600).await else {
+        let Ok(id) = grant_lease(&client, &format!("ledger/{number}/{count}"), 3600).await else {
             sleep(Duration::from_millis(20)).await;
             continue;
         };
-        let mut life = Life::default();
+        let mut history = LeaseHistory::default();
         for _ in 0..count % 3 {
             match client.renew_lease(&id, None).await {
-                Ok(_) => life.renewed += 1,
-                Err(error) if error.applied() == Applied::Maybe => life.perhaps_renewed += 1,
+                Ok(_) => history.renewed += 1,
+                Err(error) if error.applied() == Applied::Maybe => history.maybe_renewed += 1,
                 Err(_) => {}
             }
         }
         if count % 2 == 0 {
             match client.revoke_lease(&id).await {
-                Ok(()) => life.revoked = true,
-                Err(error) => life.perhaps_revoked = error.applied() == Applied::Maybe,
+                Ok(()) => history.revoked = true,
+                Err(error) => history.maybe_revoked = error.applied() == Applied::Maybe,
             }
         }
-        lives.insert(id, life);
+        histories.insert(id, history);
         sleep(Duration::from_millis(5)).await;
     }
-    lives
+    histories
 }
 
 fn read(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
@@ -82,17 +86,17 @@ fn read(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
 ///
 /// Fails if a watch resumes one revision too late.
 #[test]
-fn nothing_is_lost_or_shown_twice() {
+fn no_event_is_lost_or_duplicated() {
     run(
         "streams::ledger::no_event_is_lost_or_duplicated",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
-            let start = opened(watch(&cluster.client()?, "ledger", None)).await?;
+            let mut cluster = three_nodes(scenario).await?;
+            let start = open_watch(watch(&cluster.client()?, "ledger", None)).await?;
             let start = start.revision().ok_or("no revision")? + 1;
             let mut watches = Vec::new();
             for first in 0..3 {
                 let order = [first, (first + 1) % 3, (first + 2) % 3];
-                watches.push(read(&cluster.client_of(&order)?, start));
+                watches.push(read(&cluster.client_for_nodes(&order)?, start));
             }
             let stop = Arc::new(AtomicBool::new(false));
             let workers: Outcome<Vec<_>> = (0..4)
@@ -112,40 +116,40 @@ fn nothing_is_lost_or_shown_twice() {
                 sleep(Duration::from_secs(3)).await;
                 cluster.restart(active).await?;
                 cluster.unseal(active).await?;
-                scenario.say(format!("node {active} was killed and is back"));
+                scenario.log(format!("node {active} was killed and is back"));
             }
             sleep(Duration::from_secs(1)).await;
             stop.store(true, Ordering::Relaxed);
-            let mut lives = BTreeMap::new();
+            let mut histories = BTreeMap::new();
             for worker in workers {
-                lives.extend(worker.await.map_err(text)?);
+                histories.extend(worker.await.map_err(text)?);
             }
-            granted(&cluster.client()?, "ledger/end", 60).await?;
-            let mut shown = Vec::new();
+            grant_lease(&cluster.client()?, "ledger/end", 60).await?;
+            let mut delivered = Vec::new();
             for watch in watches {
                 let seen = timeout(Duration::from_secs(60), watch).await;
-                shown.push(
+                delivered.push(
                     seen.map_err(|_| "a watch did not reach the final event")?
                         .map_err(text)??,
                 );
             }
-            for (number, seen) in shown.iter().enumerate() {
-                compare(seen, &lives).map_err(|why| format!("watch {number}: {why}"))?;
-                ensure(*seen == shown[0], || {
+            for (number, seen) in delivered.iter().enumerate() {
+                compare(seen, &histories).map_err(|reason| format!("watch {number}: {reason}"))?;
+                ensure(*seen == delivered[0], || {
                     format!("watch {number} delivered different events")
                 })?;
             }
-            scenario.say(format!(
+            scenario.log(format!(
                 "{} leases, {} events on each of three watches",
-                lives.len(),
-                shown[0].len()
+                histories.len(),
+                delivered[0].len()
             ));
             Ok(())
         },
     );
 }
 
-fn compare(seen: &[LeaseEvent], lives: &BTreeMap<String, Life>) -> Outcome<()> {
+fn compare(seen: &[LeaseEvent], histories: &BTreeMap<String, LeaseHistory>) -> Outcome<()> {
     ensure(seen.is_sorted_by_key(|event| event.revision), || {
         "not in order".into()
     })?;
@@ -156,24 +160,29 @@ fn compare(seen: &[LeaseEvent], lives: &BTreeMap<String, Life>) -> Outcome<()> {
         };
         counts.entry(id).or_default()[event.kind() as usize] += 1;
     }
-    for (id, life) in lives {
+    for (id, history) in histories {
         let count = counts
             .get(id.as_str())
             .ok_or_else(|| format!("{id} has no events"))?;
         let [_, granted, renewed, expired, revoked] = *count;
-        let renewals = life.renewed..=life.renewed + life.perhaps_renewed;
-        let ends = usize::from(life.revoked)..=usize::from(life.revoked || life.perhaps_revoked);
-        let fits =
-            granted == 1 && expired == 0 && renewals.contains(&renewed) && ends.contains(&revoked);
-        ensure(fits, || {
-            format!("{id}: {count:?}, expected {renewals:?} renewals and {ends:?} revocations")
+        let renewals = history.renewed..=history.renewed + history.maybe_renewed;
+        let revocations =
+            usize::from(history.revoked)..=usize::from(history.revoked || history.maybe_revoked);
+        let is_expected = granted == 1
+            && expired == 0
+            && renewals.contains(&renewed)
+            && revocations.contains(&revoked);
+        ensure(is_expected, || {
+            format!(
+                "{id}: {count:?}, expected {renewals:?} renewals and {revocations:?} revocations"
+            )
         })?;
     }
-    let twice = seen
+    let grants = seen
         .iter()
         .filter(|event| event.kind() == LeaseEventKind::Granted)
         .count();
-    ensure(twice == counts.len(), || {
-        format!("{twice} grants of {} leases", counts.len())
+    ensure(grants == counts.len(), || {
+        format!("{grants} grants of {} leases", counts.len())
     })
 }

@@ -4,23 +4,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_agent::lifetimes::{GivenLife, Lifetimes};
+use tenure_agent::lifetimes::{LeaseTerms, Lifetimes};
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Renewable, RenewalEvent, Secret};
-use tenure_tests::server_cluster::{Outcome, SOON, in_parallel, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, wait_until};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
-use super::granted;
-use crate::{ensure, make, run, seconds, text, three, wish};
+use super::grant_lease;
+use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
 
 /// Number of tokens, each with one lease.
-const MANY: usize = 10_000;
+const TOKEN_COUNT: usize = 10_000;
 /// Their TTL, which is shorter than the time the test waits after creating them.
 const TTL: i64 = 120;
 
-fn given(asked_at: std::time::Instant, ttl: i64) -> GivenLife {
-    GivenLife {
+fn lease_terms(asked_at: std::time::Instant, ttl: i64) -> LeaseTerms {
+    LeaseTerms {
         asked_at,
         life: Some(Duration::from_secs(ttl.unsigned_abs())),
         renewable: true,
@@ -28,7 +28,7 @@ fn given(asked_at: std::time::Instant, ttl: i64) -> GivenLife {
 }
 
 /// Creates a token with a lease, and registers both for renewal.
-async fn keep_one(
+async fn register_one(
     root: &Client,
     lifetimes: &Lifetimes,
     name: &str,
@@ -37,66 +37,67 @@ async fn keep_one(
     let asked_at = std::time::Instant::now();
     let request = CreateTokenRequest {
         ttl: seconds(ttl),
-        ..wish("kept")
+        ..token_request("kept")
     };
-    let (token, accessor) = make(root, request).await?;
-    (lifetimes.keep_token(&token, &accessor, given(asked_at, ttl))).map_err(text)?;
+    let (token, accessor) = create_token(root, request).await?;
+    (lifetimes.track_token(&token, &accessor, lease_terms(asked_at, ttl))).map_err(text)?;
     let own = root.with_token(token.clone()).map_err(text)?;
     let asked_at = std::time::Instant::now();
-    let lease = granted(&own, name, ttl).await?;
-    (lifetimes.keep_lease(&accessor, &lease, given(asked_at, ttl))).map_err(text)?;
+    let lease = grant_lease(&own, name, ttl).await?;
+    (lifetimes.track_lease(&accessor, &lease, lease_terms(asked_at, ttl))).map_err(text)?;
     Ok((token, accessor, lease))
 }
 
 /// Waits until `wanted` is reported as gone, and returns how long that took.
-async fn ended(lifetimes: &Lifetimes, wanted: &Renewable) -> Outcome<Duration> {
-    let began = Instant::now();
+async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> Outcome<Duration> {
+    let started = Instant::now();
     let reading = async {
         loop {
-            let (kept, change) = lifetimes.next().await;
-            if matches!(change, RenewalEvent::Gone { .. }) && kept == *wanted {
+            let (item, change) = lifetimes.next().await;
+            if matches!(change, RenewalEvent::Gone { .. }) && item == *expected {
                 return;
             }
         }
     };
-    let read = timeout(SOON, reading).await;
-    read.map_err(|_| format!("{wanted:?} was not reported as gone"))?;
-    Ok(began.elapsed())
+    let read = timeout(WAIT_TIMEOUT, reading).await;
+    read.map_err(|_| format!("{expected:?} was not reported as gone"))?;
+    Ok(started.elapsed())
 }
 
 /// A revocation through any node is reported through the watch, long before the next renewal.
 /// Everything else is renewed past its TTL. Without a login, one of the tokens opens the streams,
 /// and another takes over when it is revoked.
 #[test]
-fn what_ends_anywhere_is_told() {
+fn revocation_through_any_node_is_reported() {
     let name = "streams::lifetimes::revocation_through_any_node_is_reported";
     run(name, async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.client()?;
         let (_login, sessions) = watch::channel(None);
         let (_client, clients) = watch::channel(root.clone());
         let lifetimes = Lifetimes::new(clients, sessions);
-        let mut kept = Vec::new();
+        let mut registered = Vec::new();
         for number in 0..6 {
-            kept.push(keep_one(&root, &lifetimes, &format!("ends/{number}"), 12).await?);
+            registered.push(register_one(&root, &lifetimes, &format!("ends/{number}"), 12).await?);
         }
         // The report must come before the first renewal, which is due after a third of the TTL.
         let first_renewal = Duration::from_millis(3_900);
         // Revoke in reverse order, so that the token that opened the streams goes last.
-        for (index, (token, accessor, lease)) in kept.iter().enumerate().take(5).rev() {
+        for (index, (token, accessor, lease)) in registered.iter().enumerate().take(5).rev() {
             let through = cluster.root_at(index % 3)?;
             through.revoke_lease(lease).await.map_err(text)?;
-            let took = ended(&lifetimes, &Renewable::Lease(lease.clone())).await?;
+            let took = wait_until_gone(&lifetimes, &Renewable::Lease(lease.clone())).await?;
             ensure(took < first_renewal, || {
                 format!("lease {index}: reported after {took:?}")
             })?;
             through.revoke_token(token).await.map_err(text)?;
-            let took = ended(&lifetimes, &Renewable::NamedToken(accessor.clone())).await?;
+            let took =
+                wait_until_gone(&lifetimes, &Renewable::NamedToken(accessor.clone())).await?;
             ensure(took < first_renewal, || {
                 format!("token {index}: reported after {took:?}")
             })?;
         }
-        let (token, _, lease) = &kept[5];
+        let (token, _, lease) = &registered[5];
         tokio::time::sleep(Duration::from_secs(15)).await;
         let own = root.with_token(token.clone()).map_err(text)?;
         own.lookup_lease(lease).await.map(drop).map_err(text)
@@ -106,45 +107,46 @@ fn what_ends_anywhere_is_told() {
 /// 10,000 tokens with one lease each are renewed past their TTL, while the active node is killed.
 #[test]
 #[ignore = "takes minutes"]
-fn ten_thousand_live_over_a_failover() {
+fn ten_thousand_tokens_survive_failover() {
     let name = "streams::lifetimes::ten_thousand_tokens_survive_failover";
     run(name, async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let root = cluster.client()?.with_deadline(Duration::from_secs(30));
         let (_login, sessions) = watch::channel(None);
         let (_client, clients) = watch::channel(root.clone());
         let lifetimes = Lifetimes::new(clients, sessions);
-        let began = Instant::now();
+        let started = Instant::now();
         let ids = Arc::new(Mutex::new(BTreeSet::new()));
         let reader = {
             let lifetimes = lifetimes.clone();
             tokio::spawn(async move {
                 loop {
-                    let (kept, change) = lifetimes.next().await;
+                    let (registered, change) = lifetimes.next().await;
                     if let RenewalEvent::Gone { reason } = change {
-                        return format!("{kept:?} is gone: {reason}");
+                        return format!("{registered:?} is gone: {reason}");
                     }
                 }
             })
         };
-        in_parallel((0..MANY).collect(), 32, |number| {
+        in_parallel((0..TOKEN_COUNT).collect(), 32, |number| {
             let (root, lifetimes, ids) = (root.clone(), lifetimes.clone(), Arc::clone(&ids));
             async move {
-                let kept = keep_one(&root, &lifetimes, &format!("many/{number}"), TTL).await?;
-                ids.lock().await.insert(kept.2);
+                let registered =
+                    register_one(&root, &lifetimes, &format!("many/{number}"), TTL).await?;
+                ids.lock().await.insert(registered.2);
                 Ok(())
             }
         })
         .await?;
-        scenario.say(format!("created {MANY} in {:?}", began.elapsed()));
+        scenario.log(format!("created {TOKEN_COUNT} in {:?}", started.elapsed()));
         let active = cluster.wait_active().await?;
         cluster.node_mut(active)?.kill();
-        scenario.say("the active node is killed");
+        scenario.log("the active node is killed");
         let all_there = Instant::now();
         let count = async || root.count_leases("many").await.map_err(text);
-        until(
+        wait_until(
             "all have outlived their TTL",
-            BOUND,
+            TTL_WAIT_TIMEOUT,
             async || {
                 ensure(!reader.is_finished(), || "one is gone".into())?;
                 let lived = all_there.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
@@ -153,11 +155,11 @@ fn ten_thousand_live_over_a_failover() {
         )
         .await?;
         let count = count().await?;
-        ensure(!reader.is_finished() && count == MANY as u64, || {
+        ensure(!reader.is_finished() && count == TOKEN_COUNT as u64, || {
             format!("{count} leases remain")
         })
     });
 }
 
 /// The timeout for waiting out the TTL.
-const BOUND: Duration = Duration::from_secs(200);
+const TTL_WAIT_TIMEOUT: Duration = Duration::from_secs(200);

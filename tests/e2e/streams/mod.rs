@@ -1,8 +1,8 @@
 //! `Watch` and `KeepAlive` on real nodes. No event is lost or duplicated when a node dies, and no
 //! stream outlives its token.
 
+mod closing;
 mod commands;
-mod ends;
 mod keep_alive;
 mod ledger;
 mod lifetimes;
@@ -17,16 +17,16 @@ use std::time::Duration;
 use tenure_client::proto::lease_event::Subject;
 use tenure_client::proto::{GrantLeaseRequest, LeaseEvent, LeaseEventKind, WatchRequest};
 use tenure_client::{Client, Error, Watch};
-use tenure_tests::server_cluster::{Outcome, SOON};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT};
 use tokio::time::{Instant, timeout};
 
 use crate::{seconds, text};
 
 /// A revoked token's stream closes within this time. The node checks the token every 250 ms, and
 /// the machine may be busy.
-const ENDS_WITHIN: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub async fn granted(client: &Client, path: &str, ttl: i64) -> Outcome<String> {
+pub async fn grant_lease(client: &Client, path: &str, ttl: i64) -> Outcome<String> {
     let request = GrantLeaseRequest {
         path: path.to_owned(),
         payload: b"a payload".to_vec(),
@@ -47,7 +47,7 @@ pub fn watch(client: &Client, prefix: &str, start_revision: Option<u64>) -> Watc
 }
 
 /// Waits for the watch's first message, after which it reports every event.
-pub async fn opened(mut watch: Watch) -> Outcome<Watch> {
+pub async fn open_watch(mut watch: Watch) -> Outcome<Watch> {
     watch.next().await.map_err(text)?;
     Ok(watch)
 }
@@ -55,9 +55,9 @@ pub async fn opened(mut watch: Watch) -> Outcome<Watch> {
 /// Reads until at least `count` events have arrived.
 pub async fn events(watch: &mut Watch, count: usize) -> Outcome<Vec<LeaseEvent>> {
     let mut seen = Vec::new();
-    let end = Instant::now() + SOON;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while seen.len() < count {
-        let left = end.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(Instant::now());
         match timeout(left, watch.next()).await {
             Ok(message) => seen.extend(message.map_err(text)?.events),
             Err(_) => return Err(format!("{} of {count} events: {seen:?}", seen.len())),
@@ -67,7 +67,7 @@ pub async fn events(watch: &mut Watch, count: usize) -> Outcome<Vec<LeaseEvent>>
 }
 
 /// Reads until the watch fails, and returns the error.
-pub async fn end_of(watch: &mut Watch, within: Duration) -> Outcome<Error> {
+pub async fn wait_for_close(watch: &mut Watch, within: Duration) -> Outcome<Error> {
     let reading = async {
         loop {
             if let Err(error) = watch.next().await {
@@ -75,12 +75,12 @@ pub async fn end_of(watch: &mut Watch, within: Duration) -> Outcome<Error> {
             }
         }
     };
-    let ended = timeout(within, reading).await;
-    ended.map_err(|_| format!("the watch is still open after {within:?}"))
+    let closed = timeout(within, reading).await;
+    closed.map_err(|_| format!("the watch is still open after {within:?}"))
 }
 
 /// Describes an event's kind and subject in a few words.
-fn short(event: &LeaseEvent) -> String {
+fn summarize(event: &LeaseEvent) -> String {
     let kind = match event.kind() {
         LeaseEventKind::Unspecified => "unspecified",
         LeaseEventKind::Granted => "granted",
@@ -96,6 +96,6 @@ fn short(event: &LeaseEvent) -> String {
     }
 }
 
-pub fn shorts(events: &[LeaseEvent]) -> Vec<String> {
-    events.iter().map(short).collect()
+pub fn summaries(events: &[LeaseEvent]) -> Vec<String> {
+    events.iter().map(summarize).collect()
 }

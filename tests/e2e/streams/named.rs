@@ -7,15 +7,15 @@ use tenure_client::proto::{
     TokenRenewal, TokenType, WatchRequest, WatchResponse,
 };
 use tenure_client::{Client, Secret, Watch};
-use tenure_tests::server_cluster::{Outcome, SOON};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT};
 use tokio::time::{Instant, timeout};
 
-use super::{granted, opened, shorts};
-use crate::secrecy::{Canaries, are_written_nowhere};
-use crate::{audit, ensure, make, run, start, text, three, wish};
+use super::{grant_lease, open_watch, summaries};
+use crate::secrecy::{Canaries, ensure_not_leaked};
+use crate::{audit, create_token, ensure, run, start, text, three_nodes, token_request};
 
 /// A revocation is reported within this time.
-const TOLD_WITHIN: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Allows granting leases. The `default` policy allows everything else that the tests need.
 const GRANTER: &str = r#"path "sys/leases/grant/*" { capabilities = ["update"] }"#;
@@ -23,11 +23,11 @@ const GRANTER: &str = r#"path "sys/leases/grant/*" { capabilities = ["update"] }
 fn granter() -> CreateTokenRequest {
     CreateTokenRequest {
         policies: vec!["granter".into()],
-        ..wish("named")
+        ..token_request("named")
     }
 }
 
-fn naming(tokens: &[&Secret]) -> WatchRequest {
+fn watch_request_for(tokens: &[&Secret]) -> WatchRequest {
     WatchRequest {
         tokens: tokens
             .iter()
@@ -38,16 +38,16 @@ fn naming(tokens: &[&Secret]) -> WatchRequest {
 }
 
 /// Reads until a message matches `predicate`, and returns all events and token reports up to it.
-async fn told(
+async fn read_until(
     watch: &mut Watch,
-    what: &str,
-    is_it: impl Fn(&WatchResponse) -> bool,
+    label: &str,
+    predicate: impl Fn(&WatchResponse) -> bool,
 ) -> Outcome<(Vec<LeaseEvent>, Vec<(u32, String)>)> {
     let (mut events, mut tokens) = (Vec::new(), Vec::new());
     let reading = async {
         loop {
             let message = watch.next().await.map_err(text)?;
-            let found = is_it(&message);
+            let found = predicate(&message);
             events.extend(message.events);
             let named = message.tokens.into_iter();
             tokens.extend(named.map(|token| (token.position, token.reason)));
@@ -56,13 +56,13 @@ async fn told(
             }
         }
     };
-    let read = timeout(TOLD_WITHIN, reading).await;
-    read.map_err(|_| format!("{what}: not reported within {TOLD_WITHIN:?}"))??;
+    let read = timeout(REPORT_TIMEOUT, reading).await;
+    read.map_err(|_| format!("{label}: not reported within {REPORT_TIMEOUT:?}"))??;
     Ok((events, tokens))
 }
 
 /// Matches a message that reports the token at `position` as invalid.
-fn ended(position: u32) -> impl Fn(&WatchResponse) -> bool {
+fn reports_invalid(position: u32) -> impl Fn(&WatchResponse) -> bool {
     move |message| {
         let mut tokens = message.tokens.iter();
         tokens.any(|token| token.position == position && token.reason == "INVALID_TOKEN")
@@ -73,34 +73,39 @@ fn ended(position: u32) -> impl Fn(&WatchResponse) -> bool {
 /// position. The watch stays open and sends no more events for a revoked token. An already invalid
 /// token is reported in the first message.
 #[test]
-fn ends_are_told_wherever_they_come_from() {
+fn revocations_of_named_tokens_are_reported() {
     let name = "streams::named::revocations_of_named_tokens_are_reported";
     run(name, async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("granter", GRANTER).await.map_err(text)?;
         for index in 0..3 {
-            let of = |token: &Secret, node: usize| -> Outcome<Client> {
-                Ok(cluster.node((index + node) % 3)?.client_of(token))
+            let client_at = |token: &Secret, node: usize| -> Outcome<Client> {
+                Ok(cluster.node((index + node) % 3)?.client_with_token(token))
             };
-            let (opener, _) = make(&root, granter()).await?;
-            let (gone, _) = make(&root, granter()).await?;
-            let (one, _) = make(&root, granter()).await?;
-            let (two, _) = make(&root, granter()).await?;
+            let (opener, _) = create_token(&root, granter()).await?;
+            let (gone, _) = create_token(&root, granter()).await?;
+            let (one, _) = create_token(&root, granter()).await?;
+            let (two, _) = create_token(&root, granter()).await?;
             let blind = CreateTokenRequest {
                 no_default_policy: true,
                 ..granter()
             };
-            let (blind, _) = make(&root, blind).await?;
-            let (child, _) = make(
+            let (blind, _) = create_token(&root, blind).await?;
+            let (child, _) = create_token(
                 &root,
                 CreateTokenRequest {
                     policies: vec!["service".into()],
-                    ..wish("parent")
+                    ..token_request("parent")
                 },
             )
             .await?;
-            let (parent, child) = (child.clone(), make(&of(&child, 1)?, wish("child")).await?.0);
+            let (parent, child) = (
+                child.clone(),
+                create_token(&client_at(&child, 1)?, token_request("child"))
+                    .await?
+                    .0,
+            );
             root.revoke_token(&gone).await.map_err(text)?;
             let prefix = format!("named/{index}");
             let mut leases = Vec::new();
@@ -110,17 +115,19 @@ fn ends_are_told_wherever_they_come_from() {
                 (&two, "other"),
                 (&opener, "no"),
             ] {
-                leases.push(granted(&of(owner, 0)?, &format!("{prefix}/{name}"), 3600).await?);
+                leases.push(
+                    grant_lease(&client_at(owner, 0)?, &format!("{prefix}/{name}"), 3600).await?,
+                );
             }
 
             let named = [&gone, &one, &two, &blind, &child];
-            let mut watch = of(&opener, 0)?.watch(naming(&named));
-            let (_, first) = told(&mut watch, "the beginning", |_| true).await?;
-            let wanted = [
+            let mut watch = client_at(&opener, 0)?.watch(watch_request_for(&named));
+            let (_, first) = read_until(&mut watch, "the beginning", |_| true).await?;
+            let expected = [
                 (0, "INVALID_TOKEN".to_owned()),
                 (3, "PERMISSION_DENIED".to_owned()),
             ];
-            ensure(first == wanted, || format!("{first:?}"))?;
+            ensure(first == expected, || format!("{first:?}"))?;
 
             // The opener's own leases are not reported.
             root.revoke_lease(&leases[3]).await.map_err(text)?;
@@ -130,40 +137,40 @@ fn ends_are_told_wherever_they_come_from() {
                 .await
                 .map_err(text)?;
             let (events, _) =
-                told(&mut watch, "a lease", |message| !message.events.is_empty()).await?;
+                read_until(&mut watch, "a lease", |message| !message.events.is_empty()).await?;
             ensure(
-                shorts(&events) == [format!("revoked {}", leases[1])],
-                || format!("{:?}", shorts(&events)),
+                summaries(&events) == [format!("revoked {}", leases[1])],
+                || format!("{:?}", summaries(&events)),
             )?;
             let through = cluster.root_at((index + 2) % 3)?;
             through.revoke_token(&one).await.map_err(text)?;
-            let (events, _) = told(&mut watch, "a token", ended(1)).await?;
-            ensure(events.is_empty(), || format!("{:?}", shorts(&events)))?;
+            let (events, _) = read_until(&mut watch, "a token", reports_invalid(1)).await?;
+            ensure(events.is_empty(), || format!("{:?}", summaries(&events)))?;
             through.revoke_token(&blind).await.map_err(text)?;
-            told(&mut watch, "a token that may not watch", ended(3)).await?;
+            read_until(&mut watch, "a token that may not watch", reports_invalid(3)).await?;
             through.revoke_token(&parent).await.map_err(text)?;
-            told(&mut watch, "a child", ended(4)).await?;
+            read_until(&mut watch, "a child", reports_invalid(4)).await?;
 
             // The watch continues for the remaining token.
-            let last = granted(&of(&two, 1)?, &format!("{prefix}/last"), 3600).await?;
+            let last = grant_lease(&client_at(&two, 1)?, &format!("{prefix}/last"), 3600).await?;
             let is_last = |message: &WatchResponse| {
-                shorts(&message.events).contains(&format!("granted {last}"))
+                summaries(&message.events).contains(&format!("granted {last}"))
             };
-            let (events, tokens) = told(&mut watch, "a grant", is_last).await?;
+            let (events, tokens) = read_until(&mut watch, "a grant", is_last).await?;
             ensure(events.len() == 1 && tokens.is_empty(), || {
-                format!("{:?} {tokens:?}", shorts(&events))
+                format!("{:?} {tokens:?}", summaries(&events))
             })?;
             through.revoke_prefix(&prefix).await.map_err(text)?;
-            let end = Instant::now() + SOON;
-            let mut ends = Vec::new();
-            while ends.len() < 2 && Instant::now() < end {
-                ends.extend(watch.next().await.map_err(text)?.events);
+            let deadline = Instant::now() + WAIT_TIMEOUT;
+            let mut revocations = Vec::new();
+            while revocations.len() < 2 && Instant::now() < deadline {
+                revocations.extend(watch.next().await.map_err(text)?.events);
             }
-            let mut ends = shorts(&ends);
-            ends.sort();
-            let mut wanted = [format!("revoked {last}"), format!("revoked {}", leases[2])];
-            wanted.sort();
-            ensure(ends == wanted, || format!("{ends:?}"))?;
+            let mut revocations = summaries(&revocations);
+            revocations.sort();
+            let mut expected = [format!("revoked {last}"), format!("revoked {}", leases[2])];
+            expected.sort();
+            ensure(revocations == expected, || format!("{revocations:?}"))?;
         }
         Ok(())
     });
@@ -186,31 +193,31 @@ fn acting_for(token: &Secret, leases: &[&String]) -> TokenRenewal {
 ///
 /// Fails if the leases are renewed as the stream's own token.
 #[test]
-fn a_message_acts_for_others() {
+fn keep_alive_acts_for_named_tokens() {
     let name = "streams::named::keep_alive_acts_for_named_tokens";
     run(name, async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = three_nodes(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("granter", GRANTER).await.map_err(text)?;
         for index in 0..3 {
             let node = cluster.node(index)?;
-            let (opener, _) = make(&root, granter()).await?;
-            let (gone, _) = make(&root, granter()).await?;
+            let (opener, _) = create_token(&root, granter()).await?;
+            let (gone, _) = create_token(&root, granter()).await?;
             root.revoke_token(&gone).await.map_err(text)?;
-            let (good, _) = make(&root, granter()).await?;
-            let lease = granted(&node.client_of(&good), "acts/good", 3600).await?;
-            let few = CreateTokenRequest {
+            let (good, _) = create_token(&root, granter()).await?;
+            let lease = grant_lease(&node.client_with_token(&good), "acts/good", 3600).await?;
+            let limited = CreateTokenRequest {
                 num_uses: Some(4),
                 ..granter()
             };
-            let (few, _) = make(&root, few).await?;
+            let (limited, _) = create_token(&root, limited).await?;
             let fixed = GrantLeaseRequest {
                 path: "acts/fixed".into(),
                 renewable: Some(false),
                 ..GrantLeaseRequest::default()
             };
             let fixed = node
-                .client_of(&few)
+                .client_with_token(&limited)
                 .grant_lease(fixed)
                 .await
                 .map_err(text)?;
@@ -218,30 +225,34 @@ fn a_message_acts_for_others() {
                 r#type: TokenType::Batch.into(),
                 ..granter()
             };
-            let (batch, _) = make(&root, batch).await?;
-            let of_batch = granted(&node.client_of(&batch), "acts/batch", 600).await?;
+            let (batch, _) = create_token(&root, batch).await?;
+            let batch_lease =
+                grant_lease(&node.client_with_token(&batch), "acts/batch", 600).await?;
             let nonsense = Secret::new("no token\n");
             let message = KeepAliveRequest {
                 renewals: Vec::new(),
                 tokens: vec![
                     acting_for(&gone, &[&lease]),
                     acting_for(&good, &[&lease]),
-                    acting_for(&few, &[&fixed.lease_id, &lease]),
-                    acting_for(&batch, &[&of_batch]),
+                    acting_for(&limited, &[&fixed.lease_id, &lease]),
+                    acting_for(&batch, &[&batch_lease]),
                     acting_for(&nonsense, &[]),
                     acting_for(&good, &[]),
                 ],
             };
-            let mut stream = node.client_of(&opener).keep_alive();
-            let answer = stream.exchange(&message, SOON).await.map_err(text)?;
-            let reasons = |answer: &tenure_client::proto::KeepAliveResponse| {
-                let reasons = answer.tokens.iter().map(|token| {
+            let mut stream = node.client_with_token(&opener).keep_alive();
+            let response = stream
+                .exchange(&message, WAIT_TIMEOUT)
+                .await
+                .map_err(text)?;
+            let reasons = |response: &tenure_client::proto::KeepAliveResponse| {
+                let reasons = response.tokens.iter().map(|token| {
                     let leases = token.results.iter().map(|lease| lease.reason.as_str());
                     format!("{}:{}", token.reason, leases.collect::<Vec<_>>().join(","))
                 });
                 reasons.collect::<Vec<_>>()
             };
-            let wanted = [
+            let expected = [
                 "INVALID_TOKEN:INVALID_TOKEN",
                 ":",
                 ":LEASE_NOT_RENEWABLE,LEASE_NOT_FOUND",
@@ -249,19 +260,19 @@ fn a_message_acts_for_others() {
                 "INVALID_TOKEN:",
                 ":",
             ];
-            ensure(reasons(&answer) == wanted, || {
-                format!("{:?}", reasons(&answer))
+            ensure(reasons(&response) == expected, || {
+                format!("{:?}", reasons(&response))
             })?;
-            let life = answer.tokens[1].lease_duration.map(|life| life.seconds);
-            ensure(life.is_some_and(|life| life > 3500), || format!("{life:?}"))?;
+            let ttl = response.tokens[1].lease_duration.map(|ttl| ttl.seconds);
+            ensure(ttl.is_some_and(|ttl| ttl > 3500), || format!("{ttl:?}"))?;
             // The grant consumed one use and the previous message two, which leaves one for this
             // message.
             let again = KeepAliveRequest {
                 renewals: Vec::new(),
-                tokens: vec![acting_for(&few, &[]), acting_for(&few, &[])],
+                tokens: vec![acting_for(&limited, &[]), acting_for(&limited, &[])],
             };
-            let answer = stream.exchange(&again, SOON).await.map_err(text)?;
-            let mut left = reasons(&answer);
+            let response = stream.exchange(&again, WAIT_TIMEOUT).await.map_err(text)?;
+            let mut left = reasons(&response);
             left.sort();
             ensure(left == ["INVALID_TOKEN:", "LAST_USE:"], || {
                 format!("{left:?}")
@@ -271,15 +282,17 @@ fn a_message_acts_for_others() {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&good, &[]); 257],
             };
-            let refused = stream.exchange(&many, SOON).await.err();
-            let reason = refused.as_ref().and_then(|error| error.reason());
+            let rejection = stream.exchange(&many, WAIT_TIMEOUT).await.err();
+            let reason = rejection.as_ref().and_then(|error| error.reason());
             ensure(reason == Some("INVALID_ARGUMENT"), || {
-                format!("{refused:?}")
+                format!("{rejection:?}")
             })?;
-            let many = node.client_of(&opener).watch(naming(&vec![&good; 1_001]));
-            let refused = opened(many).await.err();
+            let many = node
+                .client_with_token(&opener)
+                .watch(watch_request_for(&vec![&good; 1_001]));
+            let rejection = open_watch(many).await.err();
             ensure(
-                refused.is_some_and(|error| error.contains("at most 1000")),
+                rejection.is_some_and(|error| error.contains("at most 1000")),
                 || "a watch of 1,001 tokens".into(),
             )?;
         }
@@ -298,42 +311,53 @@ fn no_named_token_is_written_anywhere() {
         };
         let mut cluster = start(scenario, options).await?;
         let root = cluster.client()?;
-        let (opener, _) = make(&root, wish("opener")).await?;
-        let (named, _) = make(&root, wish("named")).await?;
+        let (opener, _) = create_token(&root, token_request("opener")).await?;
+        let (named, _) = create_token(&root, token_request("named")).await?;
         let unknown = Secret::new("hvs.QZJXKunknownVWPTGH");
         for index in 0..3 {
-            let client = cluster.node(index)?.client_of(&opener);
-            let lease = granted(&cluster.node(index)?.client_of(&named), "named/a", 600).await?;
-            opened(client.watch(naming(&[&named, &unknown]))).await?;
+            let client = cluster.node(index)?.client_with_token(&opener);
+            let lease = grant_lease(
+                &cluster.node(index)?.client_with_token(&named),
+                "named/a",
+                600,
+            )
+            .await?;
+            open_watch(client.watch(watch_request_for(&[&named, &unknown]))).await?;
             let message = KeepAliveRequest {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&named, &[&lease]), acting_for(&unknown, &[])],
             };
-            let answer = client.keep_alive().exchange(&message, SOON).await;
-            let answer = answer.map_err(text)?;
-            ensure(answer.tokens[0].reason.is_empty(), || format!("{answer:?}"))?;
+            let result = client.keep_alive().exchange(&message, WAIT_TIMEOUT).await;
+            let result = result.map_err(text)?;
+            ensure(result.tokens[0].reason.is_empty(), || format!("{result:?}"))?;
         }
         let canary = |token: &Secret| ("a token", token.expose().as_bytes().to_vec());
         let canaries = [canary(&named), canary(&unknown), canary(&opener)];
         let (mut renewed, searched) = (0, Canaries::new(&canaries));
         for index in 0..3 {
-            let log = audit::log_of(&cluster, index)?;
+            let log = audit::audit_log_path(&cluster, index)?;
             searched.scan(&log)?;
-            let of_named = |record: &&serde_json::Value| {
+            let is_named_renewal = |record: &&serde_json::Value| {
                 record["type"] == "response"
                     && record["auth"]["display_name"] == "token-named"
                     && record["request"]["path"] == "auth/token/renew-self"
             };
-            renewed += audit::records(&log)?.iter().filter(of_named).count();
+            renewed += audit::records(&log)?
+                .iter()
+                .filter(is_named_renewal)
+                .count();
         }
         // Each renewal is audited as a call by the named token.
         ensure(renewed == 3, || format!("{renewed} records of renewals"))?;
-        are_written_nowhere(&mut cluster, scenario, &canaries)
+        ensure_not_leaked(&mut cluster, scenario, &canaries)
     });
 }
 
 /// Returns a node's CPU time in hundredths of a second.
-fn worked(cluster: &mut tenure_tests::server_cluster::ServerCluster, index: usize) -> Outcome<u64> {
+fn cpu_time(
+    cluster: &mut tenure_tests::server_cluster::ServerCluster,
+    index: usize,
+) -> Outcome<u64> {
     let pid = cluster.node_mut(index)?.process()?.pid();
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).map_err(text)?;
     let fields = stat.rsplit(')').next().unwrap_or_default();
@@ -348,38 +372,39 @@ fn a_watch_of_a_thousand_tokens_is_cheap() {
     const WATCHES: u64 = 10;
     let name = "streams::named::a_watch_of_a_thousand_tokens_is_cheap";
     run(name, async |scenario| {
-        let mut cluster = three(scenario).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let standby = cluster.standby().await?;
         let root = cluster.client()?;
         let tokens = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
         tenure_tests::server_cluster::in_parallel((0..1_000).collect(), 32, |_| {
             let (root, tokens) = (root.clone(), std::sync::Arc::clone(&tokens));
             async move {
-                let (token, _) = make(&root, wish("many")).await?;
+                let (token, _) = create_token(&root, token_request("many")).await?;
                 tokens.lock().map_err(text)?.push(token);
                 Ok(())
             }
         })
         .await?;
         let tokens = tokens.lock().map_err(text)?.clone();
-        let (opener, _) = make(&root, wish("opener")).await?;
-        let opener = cluster.node(standby)?.client_of(&opener);
+        let (opener, _) = create_token(&root, token_request("opener")).await?;
+        let opener = cluster.node(standby)?.client_with_token(&opener);
         let period = Duration::from_secs(10);
         let mut took = Vec::new();
         let mut watches = tokio::task::JoinSet::new();
         for round in 0..2 {
-            let before = worked(&mut cluster, standby)?;
+            let before = cpu_time(&mut cluster, standby)?;
             tokio::time::sleep(period).await;
-            took.push(worked(&mut cluster, standby)? - before);
+            took.push(cpu_time(&mut cluster, standby)? - before);
             for _ in 0..WATCHES * (1 - round) {
                 let mut watch =
-                    opened(opener.watch(naming(&tokens.iter().collect::<Vec<_>>()))).await?;
+                    open_watch(opener.watch(watch_request_for(&tokens.iter().collect::<Vec<_>>())))
+                        .await?;
                 watches.spawn(async move { while watch.next().await.is_ok() {} });
             }
         }
         let more = took[1].saturating_sub(took[0]);
         // Hundredths of a second per ten seconds are thousandths of a core.
-        scenario.say(format!(
+        scenario.log(format!(
             "{took:?}: {WATCHES} watches take {more} thousandths of a core"
         ));
         ensure(

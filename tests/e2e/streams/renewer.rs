@@ -5,40 +5,40 @@ use std::time::Duration;
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Renewable, RenewalEvent, Renewer};
-use tenure_tests::server_cluster::{Outcome, SOON, in_parallel, until};
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, wait_until};
 use tokio::time::{sleep, timeout};
 
-use super::granted;
-use crate::{ensure, make, run, seconds, text, three, wish};
+use super::grant_lease;
+use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
 
 const LEASES: u64 = 200;
 /// Short enough that they would expire several times during the test.
 const TTL: i64 = 8;
 
 /// Returns a request for a token with the same TTL as the leases.
-fn brief(name: &str) -> CreateTokenRequest {
+fn short_token_request(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
         ttl: seconds(TTL),
-        ..wish(name)
+        ..token_request(name)
     }
 }
 
 /// Returns the result of `matcher` for the first event that it accepts.
-async fn news<T>(
+async fn wait_for_event<T>(
     renewer: &Renewer,
-    what: &str,
-    mut look: impl FnMut(&Renewable, &RenewalEvent) -> Option<T>,
+    label: &str,
+    mut matcher: impl FnMut(&Renewable, &RenewalEvent) -> Option<T>,
 ) -> Outcome<T> {
     let reading = async {
         loop {
-            let (kept, news) = renewer.next().await;
-            if let Some(found) = look(&kept, &news) {
+            let (item, event) = renewer.next().await;
+            if let Some(found) = matcher(&item, &event) {
                 return found;
             }
         }
     };
-    let found = timeout(SOON, reading).await;
-    found.map_err(|_| format!("no event: {what}"))
+    let found = timeout(WAIT_TIMEOUT, reading).await;
+    found.map_err(|_| format!("no event: {label}"))
 }
 
 /// A token and 200 leases with an 8 s TTL stay valid for 30 s, while the active node is killed. All
@@ -46,20 +46,20 @@ async fn news<T>(
 ///
 /// The renewal schedule and retries are tested in client/src/renewer/tests.rs.
 #[test]
-fn alive_over_a_failover_and_no_longer_than_the_renewer() {
+fn renews_across_failover_until_dropped() {
     run(
-        "streams::renewer::renews_across_failover_until_dropped",
+        "streams::renewer::renews_across_failover_until",
         async |scenario| {
-            let mut cluster = three(scenario).await?;
+            let mut cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
-            let (token, accessor) = make(&root, brief("renewer")).await?;
+            let (token, accessor) = create_token(&root, short_token_request("renewer")).await?;
             let client = cluster.client()?.with_token(token).map_err(text)?;
             let renewer = std::sync::Arc::new(client.renewer().and_token(None));
             in_parallel((0..LEASES).collect(), 8, |number| {
                 let (client, renewer) = (client.clone(), std::sync::Arc::clone(&renewer));
                 async move {
-                    let id = granted(&client, &format!("renewer/{number}"), TTL).await?;
-                    renewer.keep(id, None).map_err(text)
+                    let id = grant_lease(&client, &format!("renewer/{number}"), TTL).await?;
+                    renewer.add_lease(id, None).map_err(text)
                 }
             })
             .await?;
@@ -71,7 +71,7 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
                 if round == 2 {
                     let active = cluster.wait_active().await?;
                     cluster.node_mut(active)?.kill();
-                    scenario.say("the active node is killed");
+                    scenario.log("the active node is killed");
                 }
                 sleep(Duration::from_secs(5)).await;
                 alive(&format!("round {round}")).await?;
@@ -80,23 +80,24 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
             // The events were not read, so the latest one for each item is waiting. None may be
             // terminal.
             for _ in 0..=LEASES {
-                let (kept, news) = timeout(SOON, renewer.next()).await.map_err(text)?;
+                let (item, event) = timeout(WAIT_TIMEOUT, renewer.next()).await.map_err(text)?;
                 let good = matches!(
-                    news,
+                    event,
                     RenewalEvent::Renewed { .. } | RenewalEvent::Failing { .. }
                 );
-                ensure(good, || format!("{kept:?}: {news:?}"))?;
+                ensure(good, || format!("{item:?}: {event:?}"))?;
             }
-            let renewer = std::sync::Arc::into_inner(renewer).ok_or("the renewer is still shared")?;
+            let renewer =
+                std::sync::Arc::into_inner(renewer).ok_or("the renewer is still shared")?;
             drop(renewer);
-            until("all leases expire", SOON, async || {
+            wait_until("all leases expire", WAIT_TIMEOUT, async || {
                 match root.count_leases("renewer").await {
                     Ok(0) => Ok(()),
                     other => Err(format!("{other:?}")),
                 }
             })
             .await?;
-            until("the token expires", SOON, async || {
+            wait_until("the token expires", WAIT_TIMEOUT, async || {
                 match root.lookup_accessor(&accessor).await {
                     Err(error) if error.reason() == Some("TOKEN_NOT_FOUND") => Ok(()),
                     other => Err(format!("{:?}", other.map(|token| token.ttl))),
@@ -110,67 +111,71 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
 /// The renewer reports a non-renewable token, a revoked lease, all items after their token is
 /// revoked, and the max TTL while there is still time.
 #[test]
-fn what_the_application_is_told() {
+fn renewer_reports_status_changes() {
     run(
         "streams::renewer::renewer_reports_status_changes",
         async |scenario| {
-            let cluster = three(scenario).await?;
+            let cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
             let at_root = root.renewer().and_token(None);
-            news(&at_root, "a root token", |kept, news| {
+            wait_for_event(&at_root, "a root token", |valid, event| {
                 let found = (
-                    kept,
-                    matches!(news, RenewalEvent::NotRenewable { ends_at: None }),
+                    valid,
+                    matches!(event, RenewalEvent::NotRenewable { ends_at: None }),
                 );
                 (found == (&Renewable::Token, true)).then_some(())
             })
             .await?;
 
-            let (token, _) = make(&root, brief("told")).await?;
-            let client = cluster.node(1)?.client_of(&token);
+            let (token, _) = create_token(&root, short_token_request("told")).await?;
+            let client = cluster.node(1)?.client_with_token(&token);
             let renewer = client.renewer().and_token(None);
-            let (kept, revoked) = (
-                granted(&client, "told/kept", TTL).await?,
-                granted(&client, "told/revoked", TTL).await?,
+            let (valid, revoked) = (
+                grant_lease(&client, "told/kept", TTL).await?,
+                grant_lease(&client, "told/revoked", TTL).await?,
             );
-            for id in [&kept, &revoked] {
-                renewer.keep(id, None).map_err(text)?;
-                news(&renewer, "it is renewed", |kept, news| {
-                    let renewed = matches!(news, RenewalEvent::Renewed { .. });
-                    (renewed && *kept == Renewable::Lease(id.clone())).then_some(())
+            for id in [&valid, &revoked] {
+                renewer.add_lease(id, None).map_err(text)?;
+                wait_for_event(&renewer, "it is renewed", |valid, event| {
+                    let renewed = matches!(event, RenewalEvent::Renewed { .. });
+                    (renewed && *valid == Renewable::Lease(id.clone())).then_some(())
                 })
                 .await?;
             }
             root.revoke_lease(&revoked).await.map_err(text)?;
-            let gone = |kept: &Renewable, news: &RenewalEvent| match news {
-                RenewalEvent::Gone { reason } => Some((kept.clone(), reason.clone())),
+            let gone = |valid: &Renewable, event: &RenewalEvent| match event {
+                RenewalEvent::Gone { reason } => Some((valid.clone(), reason.clone())),
                 _ => None,
             };
-            let (what, reason) = news(&renewer, "a revoked lease is gone", gone).await?;
+            let (label, reason) = wait_for_event(&renewer, "a revoked lease is gone", gone).await?;
             ensure(
-                what == Renewable::Lease(revoked) && reason == "LEASE_NOT_FOUND",
-                || format!("{what:?}: {reason}"),
+                label == Renewable::Lease(revoked) && reason == "LEASE_NOT_FOUND",
+                || format!("{label:?}: {reason}"),
             )?;
             root.revoke_token(&token).await.map_err(text)?;
             let mut all = Vec::new();
             for _ in 0..2 {
-                all.push(news(&renewer, "all go with the token", gone).await?);
+                all.push(wait_for_event(&renewer, "all go with the token", gone).await?);
             }
             all.sort();
             let reason = "INVALID_TOKEN".to_owned();
-            let wanted = [
+            let expected = [
                 (Renewable::Token, reason.clone()),
-                (Renewable::Lease(kept), reason),
+                (Renewable::Lease(valid), reason),
             ];
-            ensure(all == wanted, || format!("{all:?}"))?;
+            ensure(all == expected, || format!("{all:?}"))?;
 
             let capped = CreateTokenRequest {
                 explicit_max_ttl: seconds(20),
-                ..brief("capped")
+                ..short_token_request("capped")
             };
-            let (token, _) = make(&root, capped).await?;
-            let renewer = cluster.node(2)?.client_of(&token).renewer().and_token(None);
-            let left = news(&renewer, "the maximum", |_, news| match news {
+            let (token, _) = create_token(&root, capped).await?;
+            let renewer = cluster
+                .node(2)?
+                .client_with_token(&token)
+                .renewer()
+                .and_token(None);
+            let left = wait_for_event(&renewer, "the maximum", |_, event| match event {
                 RenewalEvent::ReachedMax { ends_at } => {
                     Some(ends_at.saturating_duration_since(std::time::Instant::now()))
                 }
@@ -180,7 +185,9 @@ fn what_the_application_is_told() {
             ensure(left > Duration::from_secs(2), || {
                 format!("reported only {left:?} before expiry")
             })?;
-            news(&renewer, "the token's expiry", gone).await.map(drop)
+            wait_for_event(&renewer, "the token's expiry", gone)
+                .await
+                .map(drop)
         },
     );
 }

@@ -11,14 +11,14 @@ use tenure_tests::server_cluster::Outcome;
 use tonic::{Request, Status};
 use tonic_types::StatusExt;
 
-use super::granted;
-use crate::{ensure, raw, run, text, three};
+use super::grant_lease;
+use crate::{ensure, raw, run, text, three_nodes};
 
 const LEASES: usize = 200;
 /// Produces far more events than the buffers between the node and the client can hold.
 const ROUNDS: usize = 200;
 
-fn asked(token: &str, start: Option<u64>) -> Outcome<Request<WatchRequest>> {
+fn watch_request(token: &str, start: Option<u64>) -> Outcome<Request<WatchRequest>> {
     let mut request = Request::new(WatchRequest {
         prefix: "slow".into(),
         start_revision: start,
@@ -33,13 +33,13 @@ fn asked(token: &str, start: Option<u64>) -> Outcome<Request<WatchRequest>> {
 async fn read(
     stream: &mut tonic::Streaming<tenure_client::proto::WatchResponse>,
     seen: &mut Vec<LeaseEvent>,
-    shown_to: &mut u64,
-    until: usize,
+    last_revision: &mut u64,
+    count: usize,
 ) -> Result<(), Status> {
-    while seen.len() < until {
+    while seen.len() < count {
         match stream.message().await? {
             Some(message) => {
-                *shown_to = message.revision;
+                *last_revision = message.revision;
                 seen.extend(message.events);
             }
             None => return Err(Status::unknown("no reason")),
@@ -49,20 +49,20 @@ async fn read(
 }
 
 #[test]
-fn a_reader_that_does_not_read() {
+fn slow_consumer_is_disconnected_and_can_resume() {
     run(
-        "streams::slow::slow_consumer_is_disconnected_and_can_resume",
+        "streams::slow::slow_consumer_is_disconnected",
         async |scenario| {
-            let cluster = three(scenario).await?;
+            let cluster = three_nodes(scenario).await?;
             let root = cluster.client()?;
             let mut ids = Vec::new();
             for number in 0..LEASES {
-                ids.push(granted(&root, &format!("slow/{number}"), 3600).await?);
+                ids.push(grant_lease(&root, &format!("slow/{number}"), 3600).await?);
             }
             let token = root_token(&cluster);
             let mut service = LeaseServiceClient::new(raw::channel(&cluster, 1)?);
             let mut lazy = service
-                .watch(asked(&token, None)?)
+                .watch(watch_request(&token, None)?)
                 .await
                 .map_err(text)?
                 .into_inner();
@@ -79,20 +79,22 @@ fn a_reader_that_does_not_read() {
             }
             // Longer than the node waits for buffer space.
             tokio::time::sleep(Duration::from_secs(13)).await;
-            let (mut seen, mut shown_to, all) = (Vec::new(), 0, LEASES * ROUNDS);
-            let ended = read(&mut lazy, &mut seen, &mut shown_to, all + 1).await;
-            let status = ended.err().ok_or("all events were buffered")?;
+            let (mut seen, mut last_revision, all) = (Vec::new(), 0, LEASES * ROUNDS);
+            let result = read(&mut lazy, &mut seen, &mut last_revision, all + 1).await;
+            let status = result.err().ok_or("all events were buffered")?;
             let details = status.get_error_details();
             let reason = details.error_info().map(|info| info.reason.clone());
             ensure(reason.as_deref() == Some("SLOW_CONSUMER"), || {
                 format!("{status:?}")
             })?;
-            scenario.say(format!("closed after {} of {all} events", seen.len()));
+            scenario.log(format!("closed after {} of {all} events", seen.len()));
             // Resume through another node.
             let mut service = LeaseServiceClient::new(raw::channel(&cluster, 2)?);
-            let again = service.watch(asked(&token, Some(shown_to + 1))?).await;
+            let again = service
+                .watch(watch_request(&token, Some(last_revision + 1))?)
+                .await;
             let mut again = again.map_err(text)?.into_inner();
-            read(&mut again, &mut seen, &mut shown_to, all)
+            read(&mut again, &mut seen, &mut last_revision, all)
                 .await
                 .map_err(text)?;
             let distinct: BTreeSet<(u64, String)> = seen

@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-use tenure_tests::server_cluster::{Outcome, ServerOptions, until};
+use tenure_tests::server_cluster::{Outcome, ServerOptions, wait_until};
 use tonic::Code;
 
-use super::{events, granted, shorts, watch};
+use super::{events, grant_lease, summaries, watch};
 use crate::{ensure, run, start, text};
 
 const MINUTES_2: i64 = 2 * 60_000;
 const HOURS_2: i64 = 2 * 3_600_000;
 /// Cluster time follows each clock shift within this time.
-const CLOCKS: Duration = Duration::from_secs(60);
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Events older than an hour are deleted, and a watch for them fails with `COMPACTED`. The client
 /// can then list the leases and watch from the list's revision without missing anything.
 #[test]
-fn compacted_with_a_list_to_start_from() {
+fn compacted_watch_restarts_from_a_list() {
     run(
-        "streams::start::compacted_watch_restarts_from_a_list",
+        "streams::start::compacted_watch_restarts",
         async |scenario| {
             let options = ServerOptions {
                 clocks: true,
@@ -26,16 +26,17 @@ fn compacted_with_a_list_to_start_from() {
             };
             let mut cluster = start(scenario, options).await?;
             let root = cluster.client()?;
-            let kept = granted(&root, "start/kept", 10 * 3600).await?;
+            let old_lease = grant_lease(&root, "start/kept", 10 * 3600).await?;
             let first = root
                 .list_leases("start", 0, "")
                 .await
                 .map_err(text)?
                 .revision;
             let again = events(&mut watch(&root, "start", Some(1)), 1).await?;
-            ensure(shorts(&again) == [format!("granted {kept}")], || {
-                format!("{again:?}")
-            })?;
+            ensure(
+                summaries(&again) == [format!("granted {old_lease}")],
+                || format!("{again:?}"),
+            )?;
             // A range of events is closed after a minute, and deleted an hour later.
             for shift in [MINUTES_2, MINUTES_2 + HOURS_2] {
                 if shift == MINUTES_2 {
@@ -44,16 +45,16 @@ fn compacted_with_a_list_to_start_from() {
                         node.shift_clock(shift)?;
                     }
                 } else {
-                    cluster.sleep_until(shift).await?;
+                    cluster.simulate_outage(shift).await?;
                 }
-                let wanted = shift;
-                until(
+                let expected = shift;
+                wait_until(
                     "cluster time has caught up",
-                    CLOCKS,
+                    CLOCK_TIMEOUT,
                     async || -> Outcome<()> {
-                        let info = root.lookup_lease(&kept).await.map_err(text)?;
+                        let info = root.lookup_lease(&old_lease).await.map_err(text)?;
                         let left = info.ttl.map_or(0, |ttl| ttl.seconds);
-                        ensure(left < 10 * 3600 - wanted / 1000 + 60, || {
+                        ensure(left < 10 * 3600 - expected / 1000 + 60, || {
                             format!("{left} s left")
                         })
                     },
@@ -63,11 +64,16 @@ fn compacted_with_a_list_to_start_from() {
             }
             for index in 0..3 {
                 let client = cluster.root_at(index)?;
-                let error = until("the events are gone", CLOCKS, async || {
-                    match watch(&client, "start", Some(first)).next().await {
-                        Ok(message) => Err(format!("still there: {message:?}")),
-                        Err(error) => Ok(error),
-                    }
+                let error = wait_until("the events are gone", CLOCK_TIMEOUT, async || match watch(
+                    &client,
+                    "start",
+                    Some(first),
+                )
+                .next()
+                .await
+                {
+                    Ok(message) => Err(format!("still there: {message:?}")),
+                    Err(error) => Ok(error),
                 })
                 .await?;
                 ensure(
@@ -79,12 +85,15 @@ fn compacted_with_a_list_to_start_from() {
                 ensure(oldest > first, || format!("oldest {oldest}, asked {first}"))?;
                 let listed = client.list_leases("start", 0, "").await.map_err(text)?;
                 ensure(
-                    listed.leases.iter().any(|lease| lease.lease_id == kept),
+                    listed
+                        .leases
+                        .iter()
+                        .any(|lease| lease.lease_id == old_lease),
                     || "the list lacks a lease".into(),
                 )?;
-                let missed = granted(&client, &format!("start/{index}"), 3600).await?;
+                let missed = grant_lease(&client, &format!("start/{index}"), 3600).await?;
                 let mut rest = watch(&client, "start", Some(listed.revision + 1));
-                let seen = shorts(&events(&mut rest, 1).await?);
+                let seen = summaries(&events(&mut rest, 1).await?);
                 ensure(seen == [format!("granted {missed}")], || {
                     format!("{seen:?}")
                 })?;

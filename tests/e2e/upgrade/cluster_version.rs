@@ -6,11 +6,11 @@ use prost::Message;
 use tenure_client::{Client, Error};
 use tenure_core::cluster_version::{ClusterVersion, RAISE_COMMAND};
 use tenure_proto::internal::Identity;
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::fixture::Fixture;
 use crate::http_client::Http;
-use crate::{ensure, make, run, text, wish};
+use crate::{create_token, ensure, run, text, token_request};
 
 const CURRENT: u32 = ClusterVersion::CURRENT.get();
 
@@ -25,7 +25,7 @@ fn a_raise_needs_every_member_and_reaches_sealed_ones() {
             fixture.set_clock(&cluster, index)?;
             cluster.unseal(index).await?;
         }
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
         expect_version(&cluster, 1, CURRENT).await?;
 
         let active = cluster.wait_active().await?;
@@ -54,26 +54,28 @@ fn a_newer_snapshot_needs_the_raise_and_an_older_one_does_not_undo_it() {
         let (client, root) = (cluster.client()?, cluster.root());
         let policy = r#"path "sys/cluster-version/raise" { capabilities = ["update"] }"#;
         client.write_policy("service", policy).await.map_err(text)?;
-        let (token, _) = make(&client, wish("no sudo")).await?;
-        let denied = cluster.node(0)?.client_of(&token);
+        let (token, _) = create_token(&client, token_request("no sudo")).await?;
+        let denied = cluster.node(0)?.client_with_token(&token);
         expect_error(denied.raise_cluster_version().await, "SUDO_REQUIRED")?;
 
         let mut http = Http::plain(cluster.node(0)?.api, root.expose()).await?;
         for previous in [1, CURRENT] {
-            let raised = http.ask("POST", "sys/cluster-version/raise", "").await?;
+            let raised = http
+                .request("POST", "sys/cluster-version/raise", "")
+                .await?;
             let data = &raised.json()["data"];
             let is_raised = data["cluster_version"] == CURRENT;
             ensure(is_raised && data["previous_version"] == previous, || {
                 format!("{raised:?}")
             })?;
         }
-        let status = http.ask("GET", "sys/cluster-version", "").await?;
+        let status = http.request("GET", "sys/cluster-version", "").await?;
         let supported = &status.json()["data"]["supported_versions"];
         ensure(supported["node-1"] == CURRENT, || format!("{status:?}"))?;
         let mut newer = Vec::new();
         let mut stream = client.save_snapshot().await.map_err(text)?;
-        while let Some(piece) = stream.piece().await.map_err(text)? {
-            newer.extend_from_slice(piece.as_ref());
+        while let Some(chunk) = stream.next_chunk().await.map_err(text)? {
+            newer.extend_from_slice(chunk.as_ref());
         }
         restore(&client, fixture.snapshot()).await.map_err(text)?;
         expect_version(&cluster, CURRENT, 0).await?;
@@ -105,7 +107,7 @@ fn expect_error<T>(result: Result<T, Error>, reason: &str) -> Outcome<String> {
 /// Waits until each node's status and identity file show this version and pending version.
 async fn expect_version(cluster: &ServerCluster, version: u32, pending: u32) -> Outcome<()> {
     for node in &cluster.nodes {
-        until(&node.name, SOON, async || {
+        wait_until(&node.name, WAIT_TIMEOUT, async || {
             let ha = node.status().await.map_err(text)?.ha.unwrap_or_default();
             let file = std::fs::read(node.data.join("node")).map_err(text)?;
             let format = Identity::decode(file.as_slice()).map_err(text)?.format;

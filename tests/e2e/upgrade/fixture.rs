@@ -106,12 +106,15 @@ impl Fixture {
             root.expose().to_owned()
         } else {
             let shares = r#"{"recovery_shares":1,"recovery_threshold":1}"#;
-            let initialized = http.ask("PUT", "sys/init", shares).await?;
+            let initialized = http.request("PUT", "sys/init", shares).await?;
             initialized.text("/root_token")?
         };
         cluster.wait_active().await?;
         let (path, snapshot) = ("/v1/sys/storage/raft/snapshot-force", self.snapshot());
-        let restored = http.with(&root).upload("POST", path, &snapshot).await?;
+        let restored = http
+            .with_token(&root)
+            .upload("POST", path, &snapshot)
+            .await?;
         restored.must_be(204)?;
         self.unseal(&mut cluster).await?;
         Ok(cluster)

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use tenure_edge::config::keys::{Foreign, Table};
+use tenure_edge::config::keys::{KeyTable, UnsupportedKey};
 use tenure_server::config::keys::{TABLES, VARIABLES};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerOptions, until};
+use tenure_tests::server_cluster::{Outcome, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use crate::{ensure, run, start, text};
 
@@ -68,11 +68,12 @@ fn released_configuration_keys_exist() {
     let mut current: BTreeSet<String> = variables
         .map(|variable| format!("server: $TENURE_{}", variable.name))
         .collect();
-    let mut collect = |program: &str, tables: &[&Table]| {
+    let mut collect = |program: &str, tables: &[&KeyTable]| {
         for table in tables {
             // A key that is ignored with a warning must not become an error either.
-            let foreign = table.foreign.iter();
-            let accepted = foreign.filter(|(_, effect)| !matches!(effect, Foreign::Refused(_)));
+            let foreign = table.unsupported.iter();
+            let accepted =
+                foreign.filter(|(_, effect)| !matches!(effect, UnsupportedKey::Rejected(_)));
             let names = table.keys.iter().map(|key| key.name);
             for name in names.chain(accepted.map(|(name, _)| *name)) {
                 current.insert(match table.stanza {
@@ -94,7 +95,7 @@ fn released_metrics_are_exported() {
     run(name, async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let client = cluster.client()?;
-        until("every released metric", SOON, async || {
+        wait_until("every released metric", WAIT_TIMEOUT, async || {
             let metrics = client.metrics().await.map_err(text)?;
             let current = metrics.lines().flat_map(describe_metric_line).collect();
             check_released("metrics", &current)

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use tenure_core::barrier::{Barrier, Keyring, RootKey, shamir};
-use tenure_core::state::{self, Keyrings, Stored, Table, View, range_of, read_plain};
+use tenure_core::state::{self, Keyrings, StoredRecord, Table, View, range_of, read_plain};
 use tenure_core::testing::MemoryStore;
 use tenure_core::types::Secret;
-use tenure_server::backup::{Decoder, Part};
+use tenure_server::backup::{BackupFrame, Decoder};
 
 use super::fixture::Fixture;
 
@@ -30,21 +30,21 @@ fn all_tables() -> Vec<DecodeTable> {
         PrefixTombstones Mounts SecretNames Secrets KvMetadatas KvVersions KvConfigs Cubbyholes
         CubbyholeSecrets Policies TokenRoles TokenLeases TokenPathTombstones TokenTunings
         CleanupQueue RootKeysBefore StoredRootKeys RecoveryKeys SharesBackups Events EventMarks
-        EventFloor BatchLeases RestoreMarks RowCounts RateLimits LeaseQuotas LeaseQuotasMade
-        LeaseQuotasEnded RunVersions BackendRows Entities EntityKeys AuditedHeaders Credentials
+        EventFloor BatchLeases RestoreMarks RowCounts RateLimits LeaseQuotas LeaseQuotaCreations
+        LeaseQuotaRemovals RunVersions BackendRows Entities EntityKeys AuditedHeaders Credentials
         CredentialQueue
     )
 }
 
-fn records_of(fixture: &Fixture) -> MemoryStore {
+fn load_records(fixture: &Fixture) -> MemoryStore {
     let (mut store, mut decoder) = (MemoryStore::default(), Decoder::default());
     decoder.push(&fixture.snapshot());
-    while let Some(part) = decoder.part().unwrap() {
-        let Part::Records(records) = part else {
+    while let Some(part) = decoder.next_frame().unwrap() {
+        let BackupFrame::Records(records) = part else {
             continue;
         };
         for record in records {
-            let stored = Stored {
+            let stored = StoredRecord {
                 value: record.value,
                 create_revision: record.create_revision,
                 mod_revision: record.mod_revision,
@@ -63,7 +63,7 @@ fn every_record_of_every_release_decodes() {
         let Some(share) = fixture.key("unseal_key") else {
             continue;
         };
-        let store = records_of(&fixture);
+        let store = load_records(&fixture);
         let root = shamir::combine(&[Secret::new(share)]).unwrap();
         let root = RootKey::from_slice(root.expose()).unwrap();
         let keyring = read_plain::<Keyrings>(&store, &()).unwrap().unwrap();
@@ -85,7 +85,7 @@ fn every_record_of_every_release_decodes() {
 fn every_table_is_in_a_fixture() {
     let mut covered = BTreeSet::new();
     for fixture in Fixture::all() {
-        covered.extend(records_of(&fixture).records().keys().map(|key| key[1]));
+        covered.extend(load_records(&fixture).records().keys().map(|key| key[1]));
     }
     // The list in the module documentation is the registry of table IDs.
     let registry = include_str!("../../../core/src/state/mod.rs").lines();

@@ -31,7 +31,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use tokio_stream::StreamExt;
 
-const CALL_BOUND: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The key tag of application records.
 const TAG: u8 = 2;
 /// The key tag of staged restore chunks.
@@ -135,13 +135,13 @@ fn main() -> ExitCode {
 /// Makes a failpoint kill the process with SIGKILL, so that no unwinding, destructors or exit
 /// handlers run. Any other panic is a bug: it is printed and aborts the process.
 fn die_at_failpoints() {
-    let shown = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let text = panic.payload_as_str().unwrap_or_default();
         if text.starts_with("failpoint ") {
             crash();
         }
-        shown(panic);
+        default_hook(panic);
         std::process::abort();
     }));
 }
@@ -196,7 +196,7 @@ async fn run(arguments: Arguments) -> ExitCode {
         unsealed: AtomicBool::new(!arguments.sealed),
     });
     service.node.set_unsealed(!arguments.sealed).await;
-    tokio::spawn(lead(Arc::clone(&service)));
+    tokio::spawn(activate_when_leader(Arc::clone(&service)));
     let mut terminate = signal(SignalKind::terminate()).expect("SIGTERM");
     loop {
         tokio::select! {
@@ -220,7 +220,7 @@ async fn run(arguments: Arguments) -> ExitCode {
 }
 
 /// Activates the node whenever it is the leader and unsealed.
-async fn lead(service: Arc<Service>) {
+async fn activate_when_leader(service: Arc<Service>) {
     let node = &service.node;
     let mut leadership = node.leadership();
     let mut traced = 0;
@@ -246,18 +246,18 @@ async fn serve(service: Arc<Service>, stream: TcpStream) {
     let (reader, mut writer) = stream.into_split();
     let mut lines = BufReader::new(reader).lines();
     while let Ok(Some(line)) = lines.next_line().await {
-        let answer = match service.answer(&line).await {
+        let response = match service.execute(&line).await {
             Ok(text) if text.is_empty() => "ok\n".to_owned(),
             Ok(text) => format!("ok {text}\n"),
             Err(text) => format!("err {}\n", text.replace('\n', " ")),
         };
-        if writer.write_all(answer.as_bytes()).await.is_err() {
+        if writer.write_all(response.as_bytes()).await.is_err() {
             return;
         }
     }
 }
 
-fn key_of(name: &str) -> Bytes {
+fn storage_key(name: &str) -> Bytes {
     let mut key = vec![TAG];
     key.extend_from_slice(name.as_bytes());
     key.into()
@@ -269,53 +269,53 @@ fn number(text: &str) -> Result<u64, String> {
 }
 
 fn deadline() -> Instant {
-    Instant::now() + CALL_BOUND
+    Instant::now() + CALL_TIMEOUT
 }
 
-fn refused(error: impl std::fmt::Display) -> String {
+fn rejected(error: impl std::fmt::Display) -> String {
     format!("refused {error}")
 }
 
 /// Reports a read error as `not-applied`, because reads are always safe to retry.
-fn unread(error: ReadError) -> String {
+fn read_error(error: ReadError) -> String {
     format!("not-applied {error}")
 }
 
 impl Service {
-    async fn answer(&self, line: &str) -> Result<String, String> {
+    async fn execute(&self, line: &str) -> Result<String, String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["put", key, value] => self.put(key, value).await,
             ["cas", key, expected, new] => self.cas(key, expected, new).await,
             ["get", key] => self.get(key, Consistency::Lease).await,
             ["getri", key] => self.get(key, Consistency::Quorum).await,
-            ["getlocal", key] => record(&self.node.view().map_err(unread)?, key),
+            ["getlocal", key] => record(&self.node.view().map_err(read_error)?, key),
             ["dump"] => self.dump().await,
             ["status"] => Ok(self.status()),
             ["time"] => {
                 let read = self.node.read(Consistency::Quorum, deadline()).await;
-                Ok(read.map_err(unread)?.1.to_string())
+                Ok(read.map_err(read_error)?.1.to_string())
             }
             ["cluster-id"] => {
                 let id = self.node.cluster_id().ok_or("refused no cluster yet")?;
                 Ok(id.iter().map(|byte| format!("{byte:02x}")).collect())
             }
             ["bootstrap"] => {
-                self.node.bootstrap().await.map_err(refused)?;
-                self.stand().await
+                self.node.bootstrap().await.map_err(rejected)?;
+                self.apply_seal_state().await
             }
             ["mint", ttl_ms] => {
                 let ttl = Duration::from_millis(number(ttl_ms)?);
                 let token = self.node.mint_join_token(ttl, deadline()).await;
                 token
                     .map(|token| token.to_string())
-                    .map_err(|error| self.unsubmitted(error))
+                    .map_err(|error| self.submit_error(error))
             }
             ["join", address, token] => self.join(address, token).await,
             ["transfer"] => self.transfer(None).await,
             ["transfer", id] => self.transfer(Some(number(id)?)).await,
             ["remove", id] => {
-                self.node.remove(number(id)?).await.map_err(refused)?;
+                self.node.remove(number(id)?).await.map_err(rejected)?;
                 Ok(String::new())
             }
             ["snapshot"] => {
@@ -331,23 +331,23 @@ impl Service {
             }
             ["unseal"] => {
                 self.unsealed.store(true, Ordering::Release);
-                self.stand().await
+                self.apply_seal_state().await
             }
             ["clock", offset_ms] => {
-                let offset = offset_ms.parse().map_err(refused)?;
+                let offset = offset_ms.parse().map_err(rejected)?;
                 self.clock.0.store(offset, Ordering::Relaxed);
                 Ok(String::new())
             }
             ["arm", failpoint, actions] => {
-                fail::cfg(*failpoint, actions).map_err(refused)?;
+                fail::cfg(*failpoint, actions).map_err(rejected)?;
                 Ok(String::new())
             }
             ["save", path] => self.save(path).await,
             ["restore", path] => self.restore(path).await,
             ["staged"] => {
-                let view = self.node.view().map_err(unread)?;
+                let view = self.node.view().map_err(read_error)?;
                 let staged = view.scan(&[STAGED_TAG], &[STAGED_TAG + 1], SCAN_ROWS);
-                Ok(staged.map_err(refused)?.len().to_string())
+                Ok(staged.map_err(rejected)?.len().to_string())
             }
             ["memory"] => memory_kib().map(|kib| kib.to_string()),
             ["crash"] => crash(),
@@ -355,14 +355,14 @@ impl Service {
         }
     }
 
-    async fn stand(&self) -> Result<String, String> {
+    async fn apply_seal_state(&self) -> Result<String, String> {
         self.node
             .set_unsealed(self.unsealed.load(Ordering::Acquire))
             .await;
         Ok(String::new())
     }
 
-    fn unsubmitted(&self, error: SubmitError) -> String {
+    fn submit_error(&self, error: SubmitError) -> String {
         match error {
             SubmitError::Conflict => "conflict".to_owned(),
             SubmitError::NotActive => {
@@ -380,12 +380,12 @@ impl Service {
 
     async fn submit(&self, txn: Txn) -> Result<u64, String> {
         let submitted = self.node.submit(txn, deadline()).await;
-        submitted.map_err(|error| self.unsubmitted(error))
+        submitted.map_err(|error| self.submit_error(error))
     }
 
     async fn put(&self, key: &str, value: &str) -> Result<String, String> {
         let op = Op::Put {
-            key: key_of(key),
+            key: storage_key(key),
             value: Bytes::copy_from_slice(value.as_bytes()),
             create_revision: None,
         };
@@ -398,9 +398,9 @@ impl Service {
 
     async fn cas(&self, key: &str, expected: &str, new: &str) -> Result<String, String> {
         let read = self.node.read(Consistency::Lease, deadline()).await;
-        let (view, _) = read.map_err(unread)?;
-        let name = key_of(key);
-        let found = view.get(&name).map_err(refused)?;
+        let (view, _) = read.map_err(read_error)?;
+        let name = storage_key(key);
+        let found = view.get(&name).map_err(rejected)?;
         let value = found
             .as_ref()
             .map(|record| String::from_utf8_lossy(&record.value));
@@ -430,7 +430,7 @@ impl Service {
             .node
             .read(consistency, deadline())
             .await
-            .map_err(unread)?;
+            .map_err(read_error)?;
         record(&view, key)
     }
 
@@ -440,12 +440,12 @@ impl Service {
             .node
             .read(Consistency::Quorum, deadline())
             .await
-            .map_err(unread)?;
+            .map_err(read_error)?;
         let dumped = tokio::task::spawn_blocking(move || {
-            let (mut start, end) = (key_of("k/"), key_of("k0"));
+            let (mut start, end) = (storage_key("k/"), storage_key("k0"));
             let mut rows = Vec::new();
             loop {
-                let page = view.scan(&start, &end, SCAN_ROWS).map_err(refused)?;
+                let page = view.scan(&start, &end, SCAN_ROWS).map_err(rejected)?;
                 let Some((last, _)) = page.last() else { break };
                 start = [last.as_ref(), &[0]].concat().into();
                 rows.extend(page.iter().map(|(key, record)| {
@@ -458,14 +458,14 @@ impl Service {
             }
             Ok(json!({ "revision": view.revision(), "records": rows }).to_string())
         });
-        dumped.await.map_err(refused)?
+        dumped.await.map_err(rejected)?
     }
 
     fn status(&self) -> String {
         let Some(status) = self.node.status() else {
             return json!({ "id": 0 }).to_string();
         };
-        let of = |voter: bool| -> Vec<u64> {
+        let member_ids = |voter: bool| -> Vec<u64> {
             let members = status.members.iter().filter(|member| member.voter == voter);
             members.map(|member| member.id).collect()
         };
@@ -482,8 +482,8 @@ impl Service {
             "time_ms": status.cluster_time_ms,
             "skew_ms": status.clock_skew_ms,
             "generation": self.node.generation(),
-            "voters": of(true),
-            "learners": of(false),
+            "voters": member_ids(true),
+            "learners": member_ids(false),
         })
         .to_string()
     }
@@ -491,13 +491,13 @@ impl Service {
     async fn join(&self, address: &str, token: &str) -> Result<String, String> {
         let credential = JoinCredential::Token(Arc::new(token.to_owned().into()));
         let joined = self.node.join(&[address.to_owned()], &credential).await;
-        joined.map_err(|error: JoinError| refused(error))?;
-        self.stand().await?;
+        joined.map_err(|error: JoinError| rejected(error))?;
+        self.apply_seal_state().await?;
         Ok(self.node.id().unwrap_or(0).to_string())
     }
 
     async fn transfer(&self, target: Option<u64>) -> Result<String, String> {
-        let target = self.node.hand_over(target).await.map_err(refused)?;
+        let target = self.node.hand_over(target).await.map_err(rejected)?;
         Ok(target.to_string())
     }
 
@@ -509,7 +509,7 @@ impl Service {
         for n in 0..count {
             let value = random.text(bytes as usize);
             size += value.len();
-            let key = key_of(&format!("f/{:016x}", random.next_u64()));
+            let key = storage_key(&format!("f/{:016x}", random.next_u64()));
             ops.push(Op::Put {
                 key,
                 value: value.into(),
@@ -530,40 +530,40 @@ impl Service {
     /// Writes a backup to a file.
     async fn save(&self, path: &str) -> Result<String, String> {
         let read = self.node.read(Consistency::Quorum, deadline()).await;
-        let (view, _) = read.map_err(unread)?;
+        let (view, _) = read.map_err(read_error)?;
         let cluster = self.node.cluster_id().ok_or("refused no cluster yet")?;
         let mut frames = tenure_raft::backup::save(view, cluster, ());
         let mut file = Vec::new();
         while let Some(frame) = frames.next().await {
-            file.extend_from_slice(&frame.map_err(refused)?);
+            file.extend_from_slice(&frame.map_err(rejected)?);
         }
-        std::fs::write(path, &file).map_err(refused)?;
+        std::fs::write(path, &file).map_err(rejected)?;
         Ok(file.len().to_string())
     }
 
     /// Restores a backup from a file.
     async fn restore(&self, path: &str) -> Result<String, String> {
-        let file = std::fs::read(path).map_err(refused)?;
-        let mut restore = self.node.begin_restore().await.map_err(refused)?;
-        restore.push(&file).await.map_err(refused)?;
-        let verified = restore.verify(|_| {}).await.map_err(refused)?;
+        let file = std::fs::read(path).map_err(rejected)?;
+        let mut restore = self.node.begin_restore().await.map_err(rejected)?;
+        restore.push(&file).await.map_err(rejected)?;
+        let verified = restore.verify(|_| {}).await.map_err(rejected)?;
         let held = Op::Put {
-            key: key_of("held"),
+            key: storage_key("held"),
             value: Bytes::from_static(b"x"),
             create_revision: None,
         };
-        let on_top = Txn {
+        let extra_writes = Txn {
             ops: vec![held],
             ..Txn::default()
         };
-        let swapped = restore.swap_in(&verified, on_top, deadline()).await;
-        Ok(swapped.map_err(refused)?.to_string())
+        let swapped = restore.swap_in(&verified, extra_writes, deadline()).await;
+        Ok(swapped.map_err(rejected)?.to_string())
     }
 
     /// Writes `count` small entries, one transaction each.
     async fn entries(&self, count: u64) -> Result<String, String> {
         for n in 0..count {
-            let key = key_of(&format!("e/{}", n % 100));
+            let key = storage_key(&format!("e/{}", n % 100));
             let op = Op::Put {
                 key,
                 value: Bytes::from_static(b"x"),
@@ -580,7 +580,7 @@ impl Service {
 }
 
 fn record(view: &View, key: &str) -> Result<String, String> {
-    let found = view.get(&key_of(key)).map_err(refused)?;
+    let found = view.get(&storage_key(key)).map_err(rejected)?;
     Ok(found.map_or(String::new(), |record| {
         format!(
             "{} {}",
@@ -591,7 +591,7 @@ fn record(view: &View, key: &str) -> Result<String, String> {
 }
 
 fn memory_kib() -> Result<u64, String> {
-    let text = std::fs::read_to_string("/proc/self/status").map_err(refused)?;
+    let text = std::fs::read_to_string("/proc/self/status").map_err(rejected)?;
     let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     let word = line
         .and_then(|rest| rest.split_whitespace().next())

@@ -14,12 +14,12 @@ use rcgen::{
 use super::Outcome;
 
 /// A test certificate authority.
-pub struct Authority {
+pub struct TestCa {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
 
-impl Authority {
+impl TestCa {
     /// Creates a CA with a new key.
     pub fn new() -> Outcome<Self> {
         Self::build().map_err(|error| format!("failed to create a certificate authority: {error}"))

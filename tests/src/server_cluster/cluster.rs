@@ -7,7 +7,9 @@ use tenure_client::proto::{GetClusterStatusResponse, Member, MemberRole};
 use tenure_client::{Client, Health, Secret};
 
 use super::node::builder;
-use super::{Authority, Host, Outcome, SOON, ServerNode, SlowHardware, tenure_binary, until};
+use super::{
+    Host, Outcome, ServerNode, SlowHardware, TestCa, WAIT_TIMEOUT, tenure_binary, wait_until,
+};
 
 /// Settings shared by all nodes of a cluster.
 #[derive(Clone, Debug)]
@@ -80,7 +82,7 @@ pub struct ServerCluster {
     /// Settings shared by all nodes.
     pub options: ServerOptions,
     /// The CA that issued the nodes' certificates.
-    pub authority: Authority,
+    pub authority: TestCa,
     dir: PathBuf,
     logs: PathBuf,
     hardware: Vec<SlowHardware>,
@@ -95,7 +97,7 @@ impl ServerCluster {
         let mut cluster = Self {
             nodes: Vec::new(),
             options,
-            authority: Authority::new()?,
+            authority: TestCa::new()?,
             dir: dir.to_owned(),
             logs: logs.to_owned(),
             hardware: Vec::new(),
@@ -107,7 +109,8 @@ impl ServerCluster {
         }
         if cluster.options.slow_hardware {
             let attached = SlowHardware::attach(&mut cluster.nodes).await;
-            cluster.hardware = attached.map_err(|error| format!("failed to set up slow hardware: {error}"))?;
+            cluster.hardware =
+                attached.map_err(|error| format!("failed to set up slow hardware: {error}"))?;
         }
         for index in 0..cluster.nodes.len() {
             cluster.launch(index)?;
@@ -124,7 +127,7 @@ impl ServerCluster {
         let mut cluster = Self::spawn(dir, logs, options).await?;
         cluster.init(5, 3).await?;
         cluster.unseal_all().await?;
-        cluster.wait_complete().await?;
+        cluster.wait_converged().await?;
         Ok(cluster)
     }
 
@@ -185,7 +188,7 @@ impl ServerCluster {
 
     /// Simulates a long outage: kills all nodes, then restarts and unseals them with their clocks
     /// `shift_ms` ahead of real time.
-    pub async fn sleep_until(&mut self, shift_ms: i64) -> Outcome<()> {
+    pub async fn simulate_outage(&mut self, shift_ms: i64) -> Outcome<()> {
         for node in &mut self.nodes {
             node.kill();
             node.shift_clock(shift_ms)?;
@@ -194,15 +197,15 @@ impl ServerCluster {
             self.restart(index).await?;
         }
         self.unseal_all().await?;
-        self.wait_complete().await
+        self.wait_converged().await
     }
 
     /// Kills a node and assigns it new addresses for its next start.
-    pub fn move_away(&mut self, index: usize) -> Outcome<()> {
+    pub fn change_addresses(&mut self, index: usize) -> Outcome<()> {
         let node = self.nodes.get_mut(index);
         let node = node.ok_or_else(|| format!("there is no node {index}"))?;
         node.kill();
-        node.move_away(&self.authority)
+        node.change_addresses(&self.authority)
     }
 
     /// Starts a new node, waits until it responds, and returns its index.
@@ -217,12 +220,13 @@ impl ServerCluster {
     /// Initializes the cluster on the first node.
     pub async fn init(&mut self, shares: u32, threshold: u32) -> Outcome<Keys> {
         let node = self.node(0)?;
-        let made = node.client().init(shares, threshold).await;
-        let made = made.map_err(|error| format!("failed to initialize: {error}\n{}", node.log_tail()))?;
+        let response = node.client().init(shares, threshold).await;
+        let response = response
+            .map_err(|error| format!("failed to initialize: {error}\n{}", node.log_tail()))?;
         let keys = Keys {
-            shares: made.shares.iter().map(|share| share.to_vec()).collect(),
+            shares: response.shares.iter().map(|share| share.to_vec()).collect(),
             threshold: threshold as usize,
-            root: made.root_token,
+            root: response.root_token,
         };
         self.keys = Some(keys.clone());
         Ok(keys)
@@ -266,7 +270,7 @@ impl ServerCluster {
     }
 
     /// Returns a client that tries the given nodes in order, with the root token.
-    pub fn client_of(&self, indexes: &[usize]) -> Outcome<Client> {
+    pub fn client_for_nodes(&self, indexes: &[usize]) -> Outcome<Client> {
         let urls: Outcome<Vec<String>> = indexes
             .iter()
             .map(|index| Ok(self.node(*index)?.url()))
@@ -280,14 +284,16 @@ impl ServerCluster {
 
     /// Returns a client for only one node, with the root token.
     pub fn root_at(&self, index: usize) -> Outcome<Client> {
-        Ok(self.node(index)?.client_of(&self.root()))
+        Ok(self.node(index)?.client_with_token(&self.root()))
     }
 
     /// Returns the nodes that respond and report being active.
-    pub async fn actives(&mut self) -> Vec<usize> {
+    pub async fn active_nodes(&mut self) -> Vec<usize> {
         let mut found = Vec::new();
         for (index, node) in self.nodes.iter_mut().enumerate() {
-            if node.runs() && matches!(node.health("tenure.active").await, Ok(Health::Serving)) {
+            if node.is_running()
+                && matches!(node.health("tenure.active").await, Ok(Health::Serving))
+            {
                 found.push(index);
             }
         }
@@ -296,16 +302,16 @@ impl ServerCluster {
 
     /// Waits until exactly one node is active.
     pub async fn wait_active(&mut self) -> Outcome<usize> {
-        self.wait_active_but(&[]).await
+        self.wait_active_except(&[]).await
     }
 
     /// Waits until exactly one node outside `excluded` is active. Exclude paused nodes, which would
     /// delay every poll.
-    pub async fn wait_active_but(&mut self, others: &[usize]) -> Outcome<usize> {
-        until("one node is active", SOON, async || {
+    pub async fn wait_active_except(&mut self, excluded: &[usize]) -> Outcome<usize> {
+        wait_until("one node is active", WAIT_TIMEOUT, async || {
             let mut found = Vec::new();
             for (index, node) in self.nodes.iter_mut().enumerate() {
-                if others.contains(&index) || !node.runs() {
+                if excluded.contains(&index) || !node.is_running() {
                     continue;
                 }
                 if matches!(node.health("tenure.active").await, Ok(Health::Serving)) {
@@ -343,18 +349,21 @@ impl ServerCluster {
 
     /// Waits until every running node is an unsealed voter and has applied the current commit
     /// index.
-    pub async fn wait_complete(&mut self) -> Outcome<()> {
-        let goal = until("the committed index", SOON, async || self.members().await).await?;
+    pub async fn wait_converged(&mut self) -> Outcome<()> {
+        let goal = wait_until("the committed index", WAIT_TIMEOUT, async || {
+            self.members().await
+        })
+        .await?;
         let goal = goal.committed_index;
-        let mut wanted = Vec::new();
+        let mut expected = Vec::new();
         for node in &mut self.nodes {
-            if node.runs() {
-                wanted.push(node.name.clone());
+            if node.is_running() {
+                expected.push(node.name.clone());
             }
         }
-        until("all nodes are caught up voters", SOON, async || {
+        wait_until("all nodes are caught up voters", WAIT_TIMEOUT, async || {
             let members = self.members().await?.members;
-            for name in &wanted {
+            for name in &expected {
                 let member = members.iter().find(|member| member.name == *name);
                 let member = member.ok_or_else(|| format!("{name} is not a member"))?;
                 let state = member
@@ -375,11 +384,11 @@ impl ServerCluster {
     }
 
     /// Waits until the cluster accepts a write.
-    pub async fn wait_writable(&self, bound: Duration) -> Outcome<()> {
+    pub async fn wait_writable(&self, timeout: Duration) -> Outcome<()> {
         let client = self.client()?;
-        until("a write succeeds", bound, async || {
-            let made = client.create_token(Default::default()).await;
-            made.map(drop).map_err(|error| error.to_string())
+        wait_until("a write succeeds", timeout, async || {
+            let created = client.create_token(Default::default()).await;
+            created.map(drop).map_err(|error| error.to_string())
         })
         .await
     }

@@ -15,13 +15,13 @@ mod until;
 
 use std::path::PathBuf;
 
-pub use certificates::Authority;
+pub use certificates::TestCa;
 pub use cluster::{Keys, ServerCluster, ServerOptions};
-pub use network::{Host, Network, may_make_networks};
-pub use node::{ServerNode, refused_token};
+pub use network::{Host, Network, can_create_networks};
+pub use node::{ServerNode, is_invalid_token};
 pub use slow::{Link, SlowHardware};
-pub use traffic::{Notes, Traffic};
-pub use until::{SOON, in_parallel, until};
+pub use traffic::{TokenLedger, Traffic};
+pub use until::{WAIT_TIMEOUT, in_parallel, wait_until};
 
 /// A result with a human-readable error.
 pub type Outcome<T> = Result<T, String>;
@@ -32,16 +32,17 @@ pub fn tenure_binary() -> Outcome<PathBuf> {
     if let Some(path) = std::env::var_os("TENURE_TEST_BINARY") {
         return Ok(path.into());
     }
-    let own = std::env::current_exe().map_err(|error| format!("failed to locate the current executable: {error}"))?;
-    let folders = own.ancestors().skip(1).take(2);
-    let found = folders
-        .map(|folder| folder.join("tenure"))
+    let executable = std::env::current_exe()
+        .map_err(|error| format!("failed to locate the current executable: {error}"))?;
+    let directories = executable.ancestors().skip(1).take(2);
+    let found = directories
+        .map(|directory| directory.join("tenure"))
         .find(|path| path.is_file());
     found.ok_or_else(|| {
         format!(
             "no `tenure` binary found near {}: run `make build` first (`make test` and \
              `make demo` do this automatically)",
-            own.display()
+            executable.display()
         )
     })
 }

@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::Outcome;
 
 /// A locally administered MAC address that no interface has.
-const NOBODY: &str = "02:00:00:00:00:01";
+const UNUSED_MAC: &str = "02:00:00:00:00:01";
 
 /// The network identity of one node.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub struct Network {
 }
 
 /// Returns whether this process has the privileges to create a network.
-pub fn may_make_networks() -> bool {
+pub fn can_create_networks() -> bool {
     rustix::process::geteuid().is_root()
 }
 
@@ -103,7 +103,7 @@ impl Network {
     pub fn cut(&self, from: usize, to: usize) -> Outcome<()> {
         let (namespace, to) = self.link(from, to)?;
         ip(&format!(
-            "-n {namespace} neighbour replace {to} lladdr {NOBODY} dev eth0 nud permanent"
+            "-n {namespace} neighbour replace {to} lladdr {UNUSED_MAC} dev eth0 nud permanent"
         ))
         .map(drop)
     }
@@ -149,10 +149,11 @@ fn free_subnet(pid: u32) -> Outcome<[u8; 3]> {
 /// Runs `ip` with these arguments and returns its output.
 fn ip(arguments: &str) -> Outcome<String> {
     let output = crate::command("ip").args(arguments.split(' ')).output();
-    let output = output.map_err(|error| format!("failed to run `ip` (install iproute2): {error}"))?;
+    let output =
+        output.map_err(|error| format!("failed to run `ip` (install iproute2): {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(format!("ip {arguments}: {}", said.trim()))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(format!("ip {arguments}: {}", stderr.trim()))
 }

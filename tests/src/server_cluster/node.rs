@@ -9,14 +9,14 @@ use std::time::Duration;
 use tenure_client::proto::SealStatus;
 use tenure_client::{Client, Code, Error, Health, Secret};
 
-use super::{Authority, Host, Outcome, SOON, ServerOptions, until};
+use super::{Host, Outcome, ServerOptions, TestCa, WAIT_TIMEOUT, wait_until};
 use crate::clockshift::ClockShift;
 use crate::ports::{free_address, loopback};
 use crate::process::Process;
 
 /// The timeout of one request to one node. It is short so that a paused node does not delay
 /// polling.
-const ASK: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node of a cluster.
 pub struct ServerNode {
@@ -43,8 +43,8 @@ pub struct ServerNode {
     launcher: Vec<String>,
     process: Option<Process>,
     client: Client,
-    plain: Client,
-    runs: usize,
+    health_client: Client,
+    start_count: usize,
 }
 
 impl ServerNode {
@@ -52,7 +52,7 @@ impl ServerNode {
     pub(super) fn new(
         dir: &Path,
         name: &str,
-        authority: &Authority,
+        authority: &TestCa,
         tls: bool,
         host: Option<&Host>,
     ) -> Outcome<Self> {
@@ -63,9 +63,9 @@ impl ServerNode {
         let (api, peer, health) = (address(8200), address(8201), address(8202));
         let metrics = address(9200);
         let client = builder(authority).address(url(tls, api)).build();
-        let plain = Client::builder()
+        let health_client = Client::builder()
             .address(format!("http://{health}"))
-            .deadline(ASK)
+            .deadline(PROBE_TIMEOUT)
             .build();
         Ok(Self {
             name: name.to_owned(),
@@ -81,15 +81,16 @@ impl ServerNode {
             launcher: host.map_or_else(Vec::new, Host::launcher),
             process: None,
             client: client.map_err(|error| error.to_string())?,
-            plain: plain.map_err(|error| error.to_string())?,
-            runs: 0,
+            health_client: health_client.map_err(|error| error.to_string())?,
+            start_count: 0,
         })
     }
 
     /// Makes the wall clock adjustable from the next start on.
     pub(super) fn with_clock(mut self) -> Outcome<Self> {
         let clock = ClockShift::new(&self.dir.join("clock"));
-        let clock = clock.map_err(|error| format!("{}: failed to create the clock file: {error}", self.name))?;
+        let clock = clock
+            .map_err(|error| format!("{}: failed to create the clock file: {error}", self.name))?;
         self.environment.extend(clock.environment());
         self.clock = Some(clock);
         Ok(self)
@@ -105,7 +106,7 @@ impl ServerNode {
     }
 
     /// Assigns new client and peer addresses for the next start.
-    pub(super) fn move_away(&mut self, authority: &Authority) -> Outcome<()> {
+    pub(super) fn change_addresses(&mut self, authority: &TestCa) -> Outcome<()> {
         (self.api, self.peer) = (free_address(), free_address());
         let client = builder(authority).address(self.url()).build();
         self.client = client.map_err(|error| error.to_string())?;
@@ -165,31 +166,31 @@ impl ServerNode {
     pub fn spawn(&mut self, options: &ServerOptions, logs: &Path) -> Outcome<()> {
         let binary = options.binary.display().to_string();
         let launchers = self.launcher.iter().chain(&options.launcher);
-        let mut words = launchers.chain([&binary]);
-        let mut command = crate::command(words.next().unwrap_or(&binary));
-        command.args(words);
+        let mut argv = launchers.chain([&binary]);
+        let mut command = crate::command(argv.next().unwrap_or(&binary));
+        command.args(argv);
         command
             .arg("server")
             .arg(format!("-config={}", self.config().display()))
             .envs(self.environment.iter().cloned());
-        let log = format!("{}.{}", self.name, self.runs);
-        self.runs += 1;
+        let log = format!("{}.{}", self.name, self.start_count);
+        self.start_count += 1;
         let process = Process::spawn(command, logs, &log);
-        let process =
-            process.map_err(|error| format!("failed to start {}: {error}", options.binary.display()))?;
+        let process = process
+            .map_err(|error| format!("failed to start {}: {error}", options.binary.display()))?;
         self.process = Some(process);
         Ok(())
     }
 
     /// Waits until the node responds. Fails immediately if the process exits.
     pub async fn wait_up(&mut self) -> Outcome<()> {
-        let (name, plain) = (self.name.clone(), self.plain.clone());
-        let what = format!("{name} responds");
-        let up = until(&what, SOON, async || {
-            if let Some(end) = self.process.as_mut().and_then(Process::exited) {
-                return Ok(Err(format!("{name} exited: {end}")));
+        let (name, health_client) = (self.name.clone(), self.health_client.clone());
+        let label = format!("{name} responds");
+        let up = wait_until(&label, WAIT_TIMEOUT, async || {
+            if let Some(exit) = self.process.as_mut().and_then(Process::exited) {
+                return Ok(Err(format!("{name} exited: {exit}")));
             }
-            match plain.health("").await {
+            match health_client.health("").await {
                 Ok(Health::Serving) => Ok(Ok(())),
                 Ok(other) => Err(format!("{other:?}")),
                 Err(error) => Err(error.to_string()),
@@ -209,7 +210,7 @@ impl ServerNode {
     }
 
     /// Returns whether the process is running.
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.process
             .as_mut()
             .is_some_and(|process| process.exited().is_none())
@@ -236,7 +237,7 @@ impl ServerNode {
     }
 
     /// Returns a client for only this node, with `token`.
-    pub fn client_of(&self, token: &Secret) -> Client {
+    pub fn client_with_token(&self, token: &Secret) -> Client {
         // `with_token` fails only for a malformed token. A client without one is rejected in the
         // same way.
         self.client
@@ -248,26 +249,28 @@ impl ServerNode {
     pub async fn status(&self) -> Result<SealStatus, Error> {
         let client = self
             .client
-            .with_deadline(ASK)
+            .with_deadline(PROBE_TIMEOUT)
             .with_retry_window(Duration::ZERO);
         client.seal_status().await
     }
 
     /// Checks health on the plaintext listener, without retries.
     pub async fn health(&self, service: &str) -> Result<Health, Error> {
-        self.plain
+        self.health_client
             .with_retry_window(Duration::ZERO)
             .health(service)
             .await
     }
 
     /// Waits until `service` reports the `wanted` health.
-    pub async fn wait_health(&self, service: &str, wanted: Health) -> Outcome<()> {
-        let what = format!("{}: health {service:?} is {wanted:?}", self.name);
-        until(&what, SOON, async || match self.health(service).await {
-            Ok(health) if health == wanted => Ok(()),
-            Ok(health) => Err(format!("{health:?}")),
-            Err(error) => Err(error.to_string()),
+    pub async fn wait_health(&self, service: &str, expected: Health) -> Outcome<()> {
+        let label = format!("{}: health {service:?} is {expected:?}", self.name);
+        wait_until(&label, WAIT_TIMEOUT, async || {
+            match self.health(service).await {
+                Ok(health) if health == expected => Ok(()),
+                Ok(health) => Err(format!("{health:?}")),
+                Err(error) => Err(error.to_string()),
+            }
         })
         .await
     }
@@ -275,7 +278,7 @@ impl ServerNode {
     /// Submits shares until the node is unsealed, then waits until it is ready.
     pub async fn unseal(&self, shares: &[Vec<u8>]) -> Outcome<()> {
         let name = &self.name;
-        until(&format!("{name} is unsealed"), SOON, async || {
+        wait_until(&format!("{name} is unsealed"), WAIT_TIMEOUT, async || {
             for share in shares {
                 let status = self
                     .client
@@ -299,14 +302,17 @@ impl ServerNode {
     }
 
     /// Checks that this node rejects the token as invalid. Retries while the node is unavailable.
-    pub async fn refuses(&self, token: &Secret) -> Outcome<()> {
-        let client = self.client_of(token);
-        until(
+    pub async fn ensure_rejects(&self, token: &Secret) -> Outcome<()> {
+        let client = self.client_with_token(token);
+        wait_until(
             &format!("{} accepts or rejects the token", self.name),
-            SOON,
+            WAIT_TIMEOUT,
             async || match client.lookup_self().await {
-                Ok(_) => Ok(Err(format!("{} accepts an expired or revoked token", self.name))),
-                Err(error) if refused_token(&error) => Ok(Ok(())),
+                Ok(_) => Ok(Err(format!(
+                    "{} accepts an expired or revoked token",
+                    self.name
+                ))),
+                Err(error) if is_invalid_token(&error) => Ok(Ok(())),
                 Err(error) => Err(error.to_string()),
             },
         )
@@ -314,8 +320,8 @@ impl ServerNode {
     }
 
     /// Checks that this node accepts the token.
-    pub async fn accepts(&self, token: &Secret) -> Outcome<()> {
-        match self.client_of(token).lookup_self().await {
+    pub async fn ensure_accepts(&self, token: &Secret) -> Outcome<()> {
+        match self.client_with_token(token).lookup_self().await {
             Ok(_) => Ok(()),
             Err(error) => Err(format!(
                 "{} does not accept a valid token: {error}",
@@ -326,7 +332,7 @@ impl ServerNode {
 }
 
 /// Returns whether the error means that the token is invalid or unknown.
-pub fn refused_token(error: &Error) -> bool {
+pub fn is_invalid_token(error: &Error) -> bool {
     matches!(error.code(), Code::Unauthenticated | Code::NotFound)
         && matches!(
             error.reason(),
@@ -339,6 +345,6 @@ fn url(tls: bool, api: SocketAddr) -> String {
     format!("{scheme}://{api}")
 }
 
-pub(super) fn builder(authority: &Authority) -> tenure_client::Builder {
+pub(super) fn builder(authority: &TestCa) -> tenure_client::Builder {
     Client::builder().ca_pem(authority.pem())
 }

@@ -10,8 +10,8 @@ use tenure_client::{Applied, Client, Error, Secret};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::node::refused_token;
-use super::{Outcome, SOON, ServerCluster, in_parallel, until};
+use super::node::is_invalid_token;
+use super::{Outcome, ServerCluster, WAIT_TIMEOUT, in_parallel, wait_until};
 
 /// The delay after a failed call.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -21,7 +21,7 @@ const CHECKERS: usize = 16;
 
 /// The outcomes that clients observed.
 #[derive(Default)]
-pub struct Notes {
+pub struct TokenLedger {
     /// Tokens whose creation was acknowledged and that were not revoked.
     pub live: Vec<Secret>,
     /// Tokens whose revocation was acknowledged.
@@ -32,8 +32,8 @@ pub struct Notes {
     pub violations: Vec<String>,
 }
 
-impl Notes {
-    fn merge(&mut self, other: Notes) {
+impl TokenLedger {
+    fn merge(&mut self, other: TokenLedger) {
         self.live.extend(other.live);
         self.revoked.extend(other.revoked);
         self.unknown += other.unknown;
@@ -53,12 +53,12 @@ impl Notes {
             let name = cluster.node(*index)?.name.clone();
             let live = self.live.iter().map(|token| (token.clone(), true));
             let revoked = self.revoked.iter().map(|token| (token.clone(), false));
-            in_parallel(live.chain(revoked).collect(), CHECKERS, |(token, good)| {
+            in_parallel(live.chain(revoked).collect(), CHECKERS, |(token, valid)| {
                 let (root, name) = (root.clone(), name.clone());
                 async move {
-                    check(&root, &token, good)
+                    check(&root, &token, valid)
                         .await
-                        .map_err(|why| format!("{name}: {why}"))
+                        .map_err(|reason| format!("{name}: {reason}"))
                 }
             })
             .await?;
@@ -68,19 +68,19 @@ impl Notes {
 }
 
 // Cannot use `until`, because the future of a borrowing `async` closure is not known to be `Send`.
-async fn check(root: &Client, token: &Secret, good: bool) -> Outcome<()> {
-    let end = Instant::now() + SOON;
+async fn check(root: &Client, token: &Secret, valid: bool) -> Outcome<()> {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        match (root.lookup_token(token).await, good) {
+        match (root.lookup_token(token).await, valid) {
             (Ok(_), true) => return Ok(()),
             (Ok(_), false) => {
                 return Err("accepts a token whose revocation was acknowledged".to_owned());
             }
-            (Err(error), false) if refused_token(&error) => return Ok(()),
-            (Err(error), true) if refused_token(&error) => {
+            (Err(error), false) if is_invalid_token(&error) => return Ok(()),
+            (Err(error), true) if is_invalid_token(&error) => {
                 return Err("lost a token that was acknowledged".to_owned());
             }
-            (Err(error), _) if Instant::now() >= end => {
+            (Err(error), _) if Instant::now() >= deadline => {
                 return Err(format!("token lookup keeps failing: {error}"));
             }
             (Err(_), _) => sleep(PAUSE).await,
@@ -94,7 +94,7 @@ pub struct Traffic {
     suspended: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
     times: Arc<Mutex<Vec<Instant>>>,
-    tasks: Vec<JoinHandle<Notes>>,
+    tasks: Vec<JoinHandle<TokenLedger>>,
 }
 
 impl Traffic {
@@ -120,19 +120,21 @@ impl Traffic {
             order.rotate_left(number % indexes.len().max(1));
             // Disable SDK retries, so that the measured gap reflects the cluster and not the SDK's
             // backoff. The writer moves to the next node itself.
-            let client = cluster.client_of(&order)?.with_retry_window(Duration::ZERO);
-            let lookers: Outcome<Vec<Client>> =
+            let client = cluster
+                .client_for_nodes(&order)?
+                .with_retry_window(Duration::ZERO);
+            let readers: Outcome<Vec<Client>> =
                 order.iter().map(|index| cluster.root_at(*index)).collect();
             let writer = Writer {
                 number,
                 pause,
                 client,
-                lookers: lookers?,
+                readers: readers?,
                 stop: Arc::clone(&stop),
                 suspended: Arc::clone(&suspended),
                 acked: Arc::clone(&acked),
                 times: Arc::clone(&times),
-                notes: Notes::default(),
+                ledger: TokenLedger::default(),
             };
             tasks.push(tokio::spawn(writer.run()));
         }
@@ -158,12 +160,14 @@ impl Traffic {
     /// Waits until `more` further writes were acknowledged.
     pub async fn wait_acked(&self, more: u64) -> Outcome<()> {
         let goal = self.acked() + more;
-        until("writes are acknowledged", SOON, async || {
-            match self.acked() {
+        wait_until(
+            "writes are acknowledged",
+            WAIT_TIMEOUT,
+            async || match self.acked() {
                 now if now >= goal => Ok(()),
                 now => Err(format!("{now} of {goal}")),
-            }
-        })
+            },
+        )
         .await
     }
 
@@ -185,16 +189,16 @@ impl Traffic {
     }
 
     /// Stops the clients and returns their combined ledger.
-    pub async fn finish(mut self) -> Outcome<Notes> {
+    pub async fn finish(mut self) -> Outcome<TokenLedger> {
         self.stop.store(true, Ordering::Relaxed);
-        let mut notes = Notes::default();
+        let mut ledger = TokenLedger::default();
         for task in std::mem::take(&mut self.tasks) {
-            notes.merge(
+            ledger.merge(
                 task.await
                     .map_err(|error| format!("a client task failed: {error}"))?,
             );
         }
-        Ok(notes)
+        Ok(ledger)
     }
 }
 
@@ -211,16 +215,16 @@ struct Writer {
     number: usize,
     pause: Duration,
     client: Client,
-    lookers: Vec<Client>,
+    readers: Vec<Client>,
     stop: Arc<AtomicBool>,
     suspended: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
     times: Arc<Mutex<Vec<Instant>>>,
-    notes: Notes,
+    ledger: TokenLedger,
 }
 
 impl Writer {
-    async fn run(mut self) -> Notes {
+    async fn run(mut self) -> TokenLedger {
         let mut count = 0_usize;
         while !self.stop.load(Ordering::Relaxed) {
             if self.suspended.load(Ordering::Relaxed) {
@@ -251,13 +255,13 @@ impl Writer {
             match count % 6 {
                 0 => self.revoke(token, count).await,
                 3 => self.renew(token, count).await,
-                _ => self.notes.live.push(token),
+                _ => self.ledger.live.push(token),
             }
             if !self.pause.is_zero() {
                 sleep(self.pause).await;
             }
         }
-        self.notes
+        self.ledger
     }
 
     /// Returns an ID that is unique among all writers in this process.
@@ -273,15 +277,15 @@ impl Writer {
             .push(Instant::now());
     }
 
-    fn failed(&mut self, what: &str, error: &Error) {
+    fn failed(&mut self, operation: &str, error: &Error) {
         if error.applied() == Applied::Maybe {
-            self.notes.unknown += 1;
+            self.ledger.unknown += 1;
         }
         // Both the root token and the new token are valid, so rejecting either is a violation.
-        if refused_token(error) {
-            self.notes
+        if is_invalid_token(error) {
+            self.ledger
                 .violations
-                .push(format!("{what} rejected a valid token: {error}"));
+                .push(format!("{operation} rejected a valid token: {error}"));
         }
     }
 
@@ -291,19 +295,19 @@ impl Writer {
             Err(error) => {
                 self.failed("revoke", &error);
                 if error.applied() == Applied::No {
-                    self.notes.live.push(token);
+                    self.ledger.live.push(token);
                 }
                 return;
             }
         }
         // Check immediately on another node, because a standby must not serve stale state.
-        let looker = self.looker(count);
-        if looker.lookup_token(&token).await.is_ok() {
-            let address = looker.addresses().next().unwrap_or_default().to_owned();
+        let reader = self.reader(count);
+        if reader.lookup_token(&token).await.is_ok() {
+            let address = reader.addresses().next().unwrap_or_default().to_owned();
             let text = format!("{address} returned a token whose revocation was acknowledged");
-            self.notes.violations.push(text);
+            self.ledger.violations.push(text);
         }
-        self.notes.revoked.push(token);
+        self.ledger.revoked.push(token);
     }
 
     async fn renew(&mut self, token: Secret, count: usize) {
@@ -311,25 +315,26 @@ impl Writer {
         match renewed {
             Ok(_) => {
                 self.acknowledged();
-                let looker = self.looker(count);
-                if let Ok(info) = looker.lookup_token(&token).await
+                let reader = self.reader(count);
+                if let Ok(info) = reader.lookup_token(&token).await
                     && info.ttl.is_none_or(|ttl| ttl.seconds <= 3600)
                 {
-                    let address = looker.addresses().next().unwrap_or_default().to_owned();
-                    let text = format!("{address} returned the old TTL after an acknowledged renewal");
-                    self.notes.violations.push(text);
+                    let address = reader.addresses().next().unwrap_or_default().to_owned();
+                    let text =
+                        format!("{address} returned the old TTL after an acknowledged renewal");
+                    self.ledger.violations.push(text);
                 }
             }
             Err(error) => self.failed("renew", &error),
         }
-        self.notes.live.push(token);
+        self.ledger.live.push(token);
     }
 
     /// Returns a single-node client with a short deadline, rotating through the nodes.
-    fn looker(&self, count: usize) -> Client {
-        let index = (count / 6) % self.lookers.len().max(1);
-        let looker = self.lookers.get(index).unwrap_or(&self.client);
-        looker
+    fn reader(&self, count: usize) -> Client {
+        let index = (count / 6) % self.readers.len().max(1);
+        let reader = self.readers.get(index).unwrap_or(&self.client);
+        reader
             .with_retry_window(Duration::ZERO)
             .with_deadline(Duration::from_secs(2))
     }

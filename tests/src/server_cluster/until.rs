@@ -8,23 +8,23 @@ use tokio::time::{Instant, sleep};
 use super::Outcome;
 
 /// The timeout for anything that takes a healthy cluster a second or two.
-pub const SOON: Duration = Duration::from_secs(30);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
 
 /// Polls until `probe` succeeds. After `timeout`, fails with its last error.
-pub async fn until<T, E: Display>(
-    what: &str,
-    bound: Duration,
+pub async fn wait_until<T, E: Display>(
+    description: &str,
+    timeout: Duration,
     mut probe: impl AsyncFnMut() -> Result<T, E>,
 ) -> Outcome<T> {
-    let end = Instant::now() + bound;
+    let deadline = Instant::now() + timeout;
     loop {
         match probe().await {
             Ok(value) => return Ok(value),
-            Err(reason) if Instant::now() >= end => {
+            Err(reason) if Instant::now() >= deadline => {
                 return Err(format!(
-                    "timed out after {} s waiting until {what}: {reason}",
-                    bound.as_secs()
+                    "timed out after {} s waiting until {description}: {reason}",
+                    timeout.as_secs()
                 ));
             }
             Err(_) => sleep(POLL).await,

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use tenure_client::{Client, Secret};
-use tenure_edge::config::keys::{PATH, Table, Takes, key, needed, none};
+use tenure_edge::config::keys::{KeyTable, PATH, ValueType, key, needed, none};
 use tenure_edge::config::{ConfigError, Section, as_bool, as_string};
 use zeroize::Zeroizing;
 
 use super::files::SecretFile;
-use super::{Proof, login};
+use super::{LoginCredentials, login};
 
 /// Keys of `method "approle"`.
-pub const APPROLE: Table = Table {
+pub const APPROLE: KeyTable = KeyTable {
     stanza: "method \"approle\": config",
     about: "Logs in with a role ID and a secret ID.",
     keys: &[
@@ -30,20 +30,20 @@ pub const APPROLE: Table = Table {
         ),
         key(
             "remove_secret_id_file_after_reading",
-            Takes::Flag,
+            ValueType::Flag,
             || "true".into(),
             "Remove the file after a successful login.",
         ),
         key(
             "secret_id_response_wrapping_path",
-            Takes::Text("path"),
+            ValueType::Text("path"),
             none,
             "If set, the file contains a wrapping token for the secret ID, which must have \
              been created at this path (such as `auth/approle/role/app/secret-id`). Other \
              wrapping tokens are not unwrapped.",
         ),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// AppRole settings and cached credentials.
@@ -51,15 +51,15 @@ pub const APPROLE: Table = Table {
 pub struct Approle {
     role_id: SecretFile,
     secret_id: Option<SecretFile>,
-    removes: bool,
+    remove_after_reading: bool,
     wrapping_path: Option<String>,
     /// The last wrapping token that was unwrapped, and its secret ID.
-    opened: Option<(Secret, Secret)>,
+    unwrapped: Option<(Secret, Secret)>,
 }
 
 impl PartialEq for Approle {
     fn eq(&self, other: &Self) -> bool {
-        let settings = |of: &Self| (of.removes, of.wrapping_path.clone());
+        let settings = |method: &Self| (method.remove_after_reading, method.wrapping_path.clone());
         self.role_id == other.role_id
             && self.secret_id == other.secret_id
             && settings(self) == settings(other)
@@ -77,7 +77,7 @@ impl Approle {
         let Some(role_id) = role_id else {
             return Err(section.error("role_id_file_path", "is required"));
         };
-        let removes = section.parse("remove_secret_id_file_after_reading", as_bool)?;
+        let remove_after_reading = section.parse("remove_secret_id_file_after_reading", as_bool)?;
         let wrapping_path = section.parse("secret_id_response_wrapping_path", as_string)?;
         if let (Some(set), None) = (&wrapping_path, &secret_id) {
             let problem = "requires secret_id_file_path, the file that contains the wrapping token";
@@ -88,13 +88,16 @@ impl Approle {
         Ok(Self {
             role_id: SecretFile::new(role_id.value),
             secret_id: secret_id.map(|set| SecretFile::new(set.value)),
-            removes: removes.is_none_or(|set| set.value),
+            remove_after_reading: remove_after_reading.is_none_or(|set| set.value),
             wrapping_path: wrapping_path.map(|set| set.value.trim_matches('/').to_owned()),
-            opened: None,
+            unwrapped: None,
         })
     }
 
-    pub(super) async fn prove(&mut self, client: &Client) -> Result<Proof, String> {
+    pub(super) async fn credentials(
+        &mut self,
+        client: &Client,
+    ) -> Result<LoginCredentials, String> {
         let role_id = self.role_id.read().await?;
         let Some(file) = &mut self.secret_id else {
             return login("login", &[("role_id", role_id.expose())]);
@@ -102,12 +105,13 @@ impl Approle {
         let mut secret_id = file.read().await?;
         if let Some(path) = &self.wrapping_path {
             // A wrapping token is single-use, so cache its secret ID for later logins.
-            let known = (self.opened.as_ref()).filter(|(by, _)| by.expose() == secret_id.expose());
-            secret_id = match known {
-                Some((_, known)) => known.clone(),
+            let cached =
+                (self.unwrapped.as_ref()).filter(|(token, _)| token.expose() == secret_id.expose());
+            secret_id = match cached {
+                Some((_, cached)) => cached.clone(),
                 None => {
-                    let found = open(client, &secret_id, path).await?;
-                    self.opened = Some((secret_id, found.clone()));
+                    let found = unwrap_secret_id(client, &secret_id, path).await?;
+                    self.unwrapped = Some((secret_id, found.clone()));
                     found
                 }
             };
@@ -121,8 +125,12 @@ impl Approle {
         )
     }
 
-    pub(super) async fn accepted(&mut self) {
-        if let Some(file) = self.secret_id.as_ref().filter(|_| self.removes) {
+    pub(super) async fn after_login(&mut self) {
+        if let Some(file) = self
+            .secret_id
+            .as_ref()
+            .filter(|_| self.remove_after_reading)
+        {
             file.remove().await;
         }
     }
@@ -130,20 +138,20 @@ impl Approle {
 
 /// Unwraps a secret ID after checking the wrapping token's creation path. Otherwise an attacker
 /// could substitute a token and make the agent log in under another identity.
-async fn open(client: &Client, token: &Secret, path: &str) -> Result<Secret, String> {
-    let said = |what: &str, error| format!("failed to {what} the wrapped secret ID: {error}");
+async fn unwrap_secret_id(client: &Client, token: &Secret, path: &str) -> Result<Secret, String> {
+    let describe = |what: &str, error| format!("failed to {what} the wrapped secret ID: {error}");
     let found = client.lookup_wrapped(token.clone()).await;
-    let found = found.map_err(|error| said("look up", error))?;
-    let made_at = found.creation_path.trim_matches('/');
-    if made_at != path {
+    let found = found.map_err(|error| describe("look up", error))?;
+    let creation_path = found.creation_path.trim_matches('/');
+    if creation_path != path {
         return Err(format!(
-            "the wrapped secret ID was created at {made_at:?}, not at {path:?}, and was not \
+            "the wrapped secret ID was created at {creation_path:?}, not at {path:?}, and was not \
              unwrapped; it may have been tampered with"
         ));
     }
-    let opened = client.open_wrapped(token.clone()).await;
-    let opened = opened.map_err(|error| said("unwrap", error))?;
-    let data = Zeroizing::new(opened.data);
+    let unwrapped = client.open_wrapped(token.clone()).await;
+    let unwrapped = unwrapped.map_err(|error| describe("unwrap", error))?;
+    let data = Zeroizing::new(unwrapped.data);
     let data: Result<serde_json::Value, _> = serde_json::from_slice(&data);
     let secret_id = data.ok().and_then(|data| {
         let secret_id = data.get("secret_id")?.as_str()?;

@@ -4,20 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_edge::config::defaults::{HOUR, SECOND};
-use tenure_edge::config::keys::Foreign::Ignored;
-use tenure_edge::config::keys::{TEXT, Table, Takes, duration, key, needed, none};
+use tenure_edge::config::keys::UnsupportedKey::Ignored;
+use tenure_edge::config::keys::{KeyTable, TEXT, ValueType, duration, key, needed, none};
 use tenure_edge::config::{ConfigError, Section, as_string};
-use tenure_outbound::aws::{AwsKeys, keys::KeyFinder, login};
+use tenure_outbound::aws::{AwsKeys, keys::CredentialChain, login};
 use tokio::time::sleep;
 
-use super::{Proof, ROLE, text};
-use crate::wait::part;
+use super::{LoginCredentials, ROLE, required_string};
+use crate::wait::jitter;
 
 /// Default interval for checking for new credentials, as in Vault.
 const POLL: Duration = Duration::from_secs(60);
 
 /// Keys of `method "aws"`.
-pub const AWS: Table = Table {
+pub const AWS: KeyTable = KeyTable {
     stanza: "method \"aws\": config",
     about: "Logs in as an AWS IAM user or role. Credentials are found as the AWS tools find \
          them: the environment, `~/.aws`, a web identity token, the container endpoint, then \
@@ -25,7 +25,7 @@ pub const AWS: Table = Table {
     keys: &[
         key(
             "type",
-            Takes::Text("`iam`"),
+            ValueType::Text("`iam`"),
             needed,
             "AWS authentication type.",
         ),
@@ -44,7 +44,7 @@ pub const AWS: Table = Table {
         ),
         key(
             "credential_poll_interval",
-            Takes::Duration(SECOND, HOUR),
+            ValueType::Duration(SECOND, HOUR),
             || duration(POLL),
             "Interval for checking for new credentials, if \
              `enable_reauth_on_new_credentials` is set.",
@@ -68,7 +68,7 @@ pub const AWS: Table = Table {
             "Session token, for temporary credentials.",
         ),
     ],
-    foreign: &[("nonce", Ignored("it applies only to type \"ec2\""))],
+    unsupported: &[("nonce", Ignored("it applies only to type \"ec2\""))],
 };
 
 /// AWS settings, and the credentials of the last login.
@@ -78,10 +78,10 @@ pub struct Aws {
     region: String,
     header_value: String,
     poll: Duration,
-    given: Option<AwsKeys>,
-    finder: Arc<KeyFinder>,
+    static_keys: Option<AwsKeys>,
+    finder: Arc<CredentialChain>,
     /// The access key ID of the last login. It is not a secret.
-    known: Option<String>,
+    last_key_id: Option<String>,
 }
 
 impl std::fmt::Debug for Aws {
@@ -100,7 +100,7 @@ impl PartialEq for Aws {
             && self.region == other.region
             && self.header_value == other.header_value
             && self.poll == other.poll
-            && self.given == other.given
+            && self.static_keys == other.static_keys
     }
 }
 
@@ -123,7 +123,7 @@ impl Aws {
             }
             None => return Err(section.error("type", "is required: set type = \"iam\"")),
         }
-        let role = text(&mut section, "role")?;
+        let role = required_string(&mut section, "role")?;
         let poll = section.duration("credential_poll_interval")?;
         let mut optional = |key| -> Result<Option<String>, ConfigError> {
             Ok(section.parse(key, as_string)?.map(|set| set.value))
@@ -132,7 +132,7 @@ impl Aws {
         let header_value = optional("header_value")?.unwrap_or_default();
         let (id, secret) = (optional("access_key")?, optional("secret_key")?);
         let token = optional("session_token")?;
-        let given = match (id, secret) {
+        let static_keys = match (id, secret) {
             (Some(id), Some(secret)) => Some(AwsKeys::new(&id, &secret, token.as_deref())),
             (None, None) if token.is_none() => None,
             _ => return Err(section.error("access_key", "must be set together with secret_key")),
@@ -143,26 +143,26 @@ impl Aws {
             region,
             header_value,
             poll: poll.map_or(POLL, |set| set.value),
-            given,
+            static_keys,
             finder: Arc::default(),
-            known: None,
+            last_key_id: None,
         })
     }
 
     async fn keys(&self) -> Result<AwsKeys, String> {
-        match &self.given {
+        match &self.static_keys {
             Some(keys) => Ok(keys.clone()),
             None => self.finder.find().await,
         }
     }
 
-    pub(super) async fn prove(&mut self) -> Result<Proof, String> {
+    pub(super) async fn credentials(&mut self) -> Result<LoginCredentials, String> {
         let keys = self.keys().await?;
         let data = login(&keys, &self.role, &self.region, &self.header_value);
         let data =
             data.map_err(|problem| format!("failed to sign the login request: {problem}"))?;
-        self.known = Some(keys.id);
-        Ok(Proof::Login {
+        self.last_key_id = Some(keys.id);
+        Ok(LoginCredentials::Login {
             path: "login".to_owned(),
             data,
         })
@@ -171,9 +171,9 @@ impl Aws {
     /// Resolves when the credentials differ from those of the last login.
     pub(super) async fn changed(&self) {
         loop {
-            sleep(self.poll + part(self.poll / 10)).await;
+            sleep(self.poll + jitter(self.poll / 10)).await;
             match self.keys().await {
-                Ok(keys) if Some(&keys.id) != self.known.as_ref() => return,
+                Ok(keys) if Some(&keys.id) != self.last_key_id.as_ref() => return,
                 Ok(_) => {}
                 Err(problem) => {
                     tracing::warn!(target: "tenure_agent::auth::handler", problem, "failed to find AWS credentials; keeping the current login");

@@ -13,7 +13,7 @@ use crate::limits::SECRET_FILE_BYTES_MAX;
 #[derive(Clone, Debug)]
 pub(super) struct SecretFile {
     path: PathBuf,
-    known: Option<Secret>,
+    cached: Option<Secret>,
 }
 
 /// Compares only the path, not the cached value.
@@ -27,7 +27,7 @@ impl Eq for SecretFile {}
 
 impl SecretFile {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, known: None }
+        Self { path, cached: None }
     }
 
     /// Returns the file's secret, or the cached one if the file cannot be read.
@@ -36,14 +36,14 @@ impl SecretFile {
         let read = tokio::task::spawn_blocking(move || read(&path)).await;
         let problem = match read.unwrap_or_else(|_| Err("the read was interrupted".to_owned())) {
             Ok(Some(secret)) => {
-                self.known = Some(secret.clone());
+                self.cached = Some(secret.clone());
                 return Ok(secret);
             }
             Ok(None) => "is missing or empty".to_owned(),
             Err(problem) => problem,
         };
         let problem = format!("{}: {problem}", self.path.display());
-        self.known.clone().ok_or(problem)
+        self.cached.clone().ok_or(problem)
     }
 
     /// Deletes the file. Its secret stays cached.

@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 
-use tenure_edge::config::keys::{PATH, Table, key};
+use tenure_edge::config::keys::{KeyTable, PATH, key};
 use tenure_edge::config::{ConfigError, Section, as_string};
 
 use super::files::SecretFile;
-use super::{Proof, ROLE, login, text};
+use super::{LoginCredentials, ROLE, login, required_string};
 
 /// Default path of a pod's service account token.
-const TOKEN_OF_POD: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+const DEFAULT_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// Keys of `method "kubernetes"`.
-pub const KUBERNETES: Table = Table {
+pub const KUBERNETES: KeyTable = KeyTable {
     stanza: "method \"kubernetes\": config",
     about: "Logs in with the pod's service account.",
     keys: &[
@@ -20,11 +20,11 @@ pub const KUBERNETES: Table = Table {
         key(
             "token_path",
             PATH,
-            || TOKEN_OF_POD.into(),
+            || DEFAULT_TOKEN_PATH.into(),
             "Path to the service account token. It is read for each login.",
         ),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// Kubernetes settings and the cached token.
@@ -37,17 +37,17 @@ pub struct Kubernetes {
 impl Kubernetes {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with(&KUBERNETES);
-        let role = text(&mut section, "role")?;
+        let role = required_string(&mut section, "role")?;
         let path = section.parse("token_path", as_string)?;
         section.finish(warnings)?;
-        let path = path.map_or_else(|| TOKEN_OF_POD.to_owned(), |set| set.value);
+        let path = path.map_or_else(|| DEFAULT_TOKEN_PATH.to_owned(), |set| set.value);
         Ok(Self {
             role,
             token: SecretFile::new(PathBuf::from(path)),
         })
     }
 
-    pub(super) async fn prove(&mut self) -> Result<Proof, String> {
+    pub(super) async fn credentials(&mut self) -> Result<LoginCredentials, String> {
         let jwt = self.token.read().await?;
         login("login", &[("role", &self.role), ("jwt", jwt.expose())])
     }

@@ -9,7 +9,7 @@ mod secret_file;
 mod token_file;
 
 use tenure_client::{Client, Secret};
-use tenure_edge::config::keys::{TEXT, Table, needed};
+use tenure_edge::config::keys::{KeyTable, TEXT, needed};
 use tenure_edge::config::{ConfigError, Section, as_string};
 use zeroize::Zeroizing;
 
@@ -21,7 +21,7 @@ use self::secret_file::{Github, Userpass};
 use self::token_file::TokenFile;
 
 /// The configuration tables of all methods.
-pub const TABLES: &[&Table] = &[
+pub const TABLES: &[&KeyTable] = &[
     &approle::APPROLE,
     &aws::AWS,
     &kubernetes::KUBERNETES,
@@ -48,7 +48,7 @@ pub enum Method {
 }
 
 /// The credentials for a login.
-pub(crate) enum Proof {
+pub(crate) enum LoginCredentials {
     /// A JSON body to write to `path`, relative to the mount.
     Login {
         path: String,
@@ -65,12 +65,12 @@ impl Method {
     /// The method is unknown, or a key is unknown or has an invalid value.
     pub fn read(
         kind: &str,
-        of: &Section,
+        section: &Section,
         config: Option<Section>,
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
         let Some(config) = config else {
-            return Err(of.error("config", "is required"));
+            return Err(section.error("config", "is required"));
         };
         match kind {
             "approle" => Approle::read(config, warnings).map(Self::Approle),
@@ -82,7 +82,7 @@ impl Method {
             _ => {
                 let problem =
                     "is not one of approle, aws, github, kubernetes, token_file, userpass";
-                Err(of.error("type", format!("{kind:?} {problem}")))
+                Err(section.error("type", format!("{kind:?} {problem}")))
             }
         }
     }
@@ -91,14 +91,17 @@ impl Method {
     ///
     /// # Errors
     /// A file is unreadable or invalid. The message contains no secret.
-    pub(crate) async fn prove(&mut self, client: &Client) -> Result<Proof, String> {
+    pub(crate) async fn credentials(
+        &mut self,
+        client: &Client,
+    ) -> Result<LoginCredentials, String> {
         match self {
-            Self::Approle(method) => method.prove(client).await,
-            Self::Aws(method) => method.prove().await,
-            Self::Kubernetes(method) => method.prove().await,
-            Self::Userpass(method) => method.prove().await,
-            Self::Github(method) => method.prove().await,
-            Self::TokenFile(method) => method.prove().await,
+            Self::Approle(method) => method.credentials(client).await,
+            Self::Aws(method) => method.credentials().await,
+            Self::Kubernetes(method) => method.credentials().await,
+            Self::Userpass(method) => method.credentials().await,
+            Self::Github(method) => method.credentials().await,
+            Self::TokenFile(method) => method.credentials().await,
         }
     }
 
@@ -111,33 +114,33 @@ impl Method {
     }
 
     /// Cleans up after a successful login.
-    pub(crate) async fn accepted(&mut self) {
+    pub(crate) async fn after_login(&mut self) {
         match self {
-            Self::Approle(method) => method.accepted().await,
-            Self::Userpass(method) => method.accepted().await,
+            Self::Approle(method) => method.after_login().await,
+            Self::Userpass(method) => method.after_login().await,
             Self::Aws(_) | Self::Kubernetes(_) | Self::Github(_) | Self::TokenFile(_) => {}
         }
     }
 }
 
 /// Builds a login request for `path`.
-fn login(path: &str, fields: &[(&str, &str)]) -> Result<Proof, String> {
+fn login(path: &str, fields: &[(&str, &str)]) -> Result<LoginCredentials, String> {
     let fields: std::collections::BTreeMap<_, _> = fields.iter().copied().collect();
     let data = serde_json::to_vec(&fields);
     let data = data.map_err(|_| "failed to encode the login credentials as JSON")?;
-    Ok(Proof::Login {
+    Ok(LoginCredentials::Login {
         path: path.to_owned(),
         data: Zeroizing::new(data),
     })
 }
 
 /// Parses a required string.
-fn text(section: &mut Section, key: &str) -> Result<String, ConfigError> {
+fn required_string(section: &mut Section, key: &str) -> Result<String, ConfigError> {
     match section.parse(key, as_string)? {
         Some(set) => Ok(set.value),
         None => Err(section.error(key, "is required")),
     }
 }
 
-const ROLE: tenure_edge::config::keys::Key =
+const ROLE: tenure_edge::config::keys::ConfigKey =
     tenure_edge::config::keys::key("role", TEXT, needed, "Role to log in as.");

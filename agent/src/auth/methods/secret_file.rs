@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use tenure_edge::config::keys::{PATH, TEXT, Table, Takes, key, needed, no};
+use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, needed, no};
 use tenure_edge::config::{ConfigError, Section};
 
 use super::files::SecretFile;
-use super::{Proof, login, text};
+use super::{LoginCredentials, login, required_string};
 
 /// Keys of `method "userpass"`.
-pub const USERPASS: Table = Table {
+pub const USERPASS: KeyTable = KeyTable {
     stanza: "method \"userpass\": config",
     about: "Logs in with a username and password. The keys match those of Vault Agent's \
          \"ldap\" method.",
@@ -23,16 +23,16 @@ pub const USERPASS: Table = Table {
         ),
         key(
             "remove_password_after_reading",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Remove the file after a successful login.",
         ),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// Keys of `method "github"`.
-pub const GITHUB: Table = Table {
+pub const GITHUB: KeyTable = KeyTable {
     stanza: "method \"github\": config",
     about: "Logs in with a GitHub personal access token.",
     keys: &[key(
@@ -41,7 +41,7 @@ pub const GITHUB: Table = Table {
         needed,
         "Path to a file that contains the token. It is read for each login.",
     )],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// Userpass settings and the cached password.
@@ -49,29 +49,32 @@ pub const GITHUB: Table = Table {
 pub struct Userpass {
     name: String,
     password: SecretFile,
-    removes: bool,
+    remove_after_reading: bool,
 }
 
 impl Userpass {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with(&USERPASS);
         let read = Self {
-            name: text(&mut section, "username")?,
-            password: SecretFile::new(PathBuf::from(text(&mut section, "password_file_path")?)),
-            removes: section.flag("remove_password_after_reading")?,
+            name: required_string(&mut section, "username")?,
+            password: SecretFile::new(PathBuf::from(required_string(
+                &mut section,
+                "password_file_path",
+            )?)),
+            remove_after_reading: section.flag("remove_password_after_reading")?,
         };
         section.finish(warnings)?;
         Ok(read)
     }
 
-    pub(super) async fn prove(&mut self) -> Result<Proof, String> {
+    pub(super) async fn credentials(&mut self) -> Result<LoginCredentials, String> {
         let password = self.password.read().await?;
         let path = format!("login/{}", self.name);
         login(&path, &[("password", password.expose())])
     }
 
-    pub(super) async fn accepted(&mut self) {
-        if self.removes {
+    pub(super) async fn after_login(&mut self) {
+        if self.remove_after_reading {
             self.password.remove().await;
         }
     }
@@ -86,14 +89,14 @@ pub struct Github {
 impl Github {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with(&GITHUB);
-        let path = text(&mut section, "token_file_path")?;
+        let path = required_string(&mut section, "token_file_path")?;
         section.finish(warnings)?;
         Ok(Self {
             token: SecretFile::new(PathBuf::from(path)),
         })
     }
 
-    pub(super) async fn prove(&mut self) -> Result<Proof, String> {
+    pub(super) async fn credentials(&mut self) -> Result<LoginCredentials, String> {
         let token = self.token.read().await?;
         login("login", &[("token", token.expose())])
     }

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use tenure_edge::config::keys::{PATH, Table, key, needed};
+use tenure_edge::config::keys::{KeyTable, PATH, key, needed};
 use tenure_edge::config::{ConfigError, Section};
 
 use super::files::SecretFile;
-use super::{Proof, text};
+use super::{LoginCredentials, required_string};
 
 /// Keys of `method "token_file"`.
-pub const TOKEN_FILE: Table = Table {
+pub const TOKEN_FILE: KeyTable = KeyTable {
     stanza: "method \"token_file\": config",
     about: "Reads an existing token from a file and renews it. When the token expires or is \
          revoked, the agent waits for a new one in the file. Intended for testing; services \
@@ -20,7 +20,7 @@ pub const TOKEN_FILE: Table = Table {
         needed,
         "Path to a file that contains the token.",
     )],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// The token file and its cached token.
@@ -32,14 +32,14 @@ pub struct TokenFile {
 impl TokenFile {
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with(&TOKEN_FILE);
-        let path = text(&mut section, "token_file_path")?;
+        let path = required_string(&mut section, "token_file_path")?;
         section.finish(warnings)?;
         Ok(Self {
             token: SecretFile::new(PathBuf::from(path)),
         })
     }
 
-    pub(super) async fn prove(&mut self) -> Result<Proof, String> {
-        self.token.read().await.map(Proof::Token)
+    pub(super) async fn credentials(&mut self) -> Result<LoginCredentials, String> {
+        self.token.read().await.map(LoginCredentials::Token)
     }
 }

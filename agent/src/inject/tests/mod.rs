@@ -2,7 +2,7 @@
 
 mod page;
 mod pods;
-mod refusals;
+mod rejections;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -15,14 +15,14 @@ use super::{review, table};
 const REVIEW: &str = include_str!("review.json");
 
 /// An admission request for a pod.
-struct Question(Value);
+struct TestReview(Value);
 
-impl Question {
+impl TestReview {
     /// Returns the sample request with these annotations added. A null value removes one.
     fn with(annotations: &[(&str, Value)]) -> Self {
-        let mut question = Self(serde_json::from_str(REVIEW).unwrap());
+        let mut request = Self(serde_json::from_str(REVIEW).unwrap());
         for (name, value) in annotations {
-            let all = question.pod()["metadata"]["annotations"]
+            let all = request.pod()["metadata"]["annotations"]
                 .as_object_mut()
                 .unwrap();
             let full = match name.contains('/') {
@@ -34,7 +34,7 @@ impl Question {
                 value => all.insert(full, value.clone()),
             };
         }
-        question
+        request
     }
 
     fn pod(&mut self) -> &mut Value {
@@ -46,11 +46,11 @@ impl Question {
         self
     }
 
-    fn ask(&self) -> Answer {
-        let answer = review(self.0.to_string().as_bytes(), &defaults()).unwrap();
-        assert_eq!(answer["apiVersion"], "admission.k8s.io/v1");
-        assert_eq!(answer["kind"], "AdmissionReview");
-        let response = answer["response"].clone();
+    fn send(&self) -> ReviewResult {
+        let result = review(self.0.to_string().as_bytes(), &defaults()).unwrap();
+        assert_eq!(result["apiVersion"], "admission.k8s.io/v1");
+        assert_eq!(result["kind"], "AdmissionReview");
+        let response = result["response"].clone();
         assert_eq!(response["uid"], self.0["request"]["uid"]);
         let patch = response["patch"].as_str().map(|patch| {
             assert_eq!(response["patchType"], "JSONPatch");
@@ -61,7 +61,7 @@ impl Question {
         if let Some(patch) = &patch {
             json_patch::patch(&mut pod, patch).unwrap();
         }
-        Answer {
+        ReviewResult {
             response,
             pod,
             is_changed: patch.is_some(),
@@ -69,20 +69,20 @@ impl Question {
     }
 }
 
-struct Answer {
+struct ReviewResult {
     response: Value,
     /// The pod after the patch is applied.
     pod: Value,
     is_changed: bool,
 }
 
-impl Answer {
+impl ReviewResult {
     fn warnings(&self) -> String {
         self.response["warnings"].to_string()
     }
 
     /// Asserts that the pod was rejected, and returns the message.
-    fn refusal(&self) -> &str {
+    fn rejection(&self) -> &str {
         assert_eq!(self.response["allowed"], false, "{}", self.response);
         assert!(!self.is_changed);
         self.response["status"]["message"].as_str().unwrap()
@@ -90,13 +90,15 @@ impl Answer {
 
     fn container(&self, kind: &str, name: &str) -> &Value {
         let all = self.pod["spec"][kind].as_array().unwrap();
-        all.iter().find(|one| one["name"] == name).unwrap()
+        all.iter().find(|item| item["name"] == name).unwrap()
     }
 
     /// Returns the configuration of one of the pod's agents.
     fn config(&self, kind: &str, name: &str) -> Value {
         let environment = self.container(kind, name)["env"].as_array().unwrap();
-        let config = environment.iter().find(|one| one["name"] == "VAULT_CONFIG");
+        let config = environment
+            .iter()
+            .find(|item| item["name"] == "VAULT_CONFIG");
         let config = config.unwrap()["value"].as_str().unwrap();
         serde_json::from_slice(&STANDARD.decode(config).unwrap()).unwrap()
     }
@@ -116,14 +118,14 @@ fn defaults() -> Defaults {
 }
 
 #[test]
-fn a_pod_gets_what_vaults_users_know() {
-    let answer = Question::with(&[]).ask();
-    assert_eq!(answer.response["allowed"], true);
-    assert_eq!(answer.response["warnings"], Value::Null);
-    let spec = &answer.pod["spec"];
+fn injection_matches_vaults_injector() {
+    let result = TestReview::with(&[]).send();
+    assert_eq!(result.response["allowed"], true);
+    assert_eq!(result.response["warnings"], Value::Null);
+    let spec = &result.pod["spec"];
     let names = |kind: &str| {
         let all = spec[kind].as_array().unwrap().iter();
-        all.map(|one| one["name"].as_str().unwrap())
+        all.map(|item| item["name"].as_str().unwrap())
             .collect::<Vec<_>>()
     };
     assert_eq!(names("initContainers"), ["migrate", "vault-agent-init"]);
@@ -142,16 +144,16 @@ fn a_pod_gets_what_vaults_users_know() {
         ("containers", "metrics"),
         ("initContainers", "migrate"),
     ] {
-        let mounts = answer.container(kind, name)["volumeMounts"]
+        let mounts = result.container(kind, name)["volumeMounts"]
             .as_array()
             .unwrap();
         let secrets = json!({ "name": "vault-secrets", "mountPath": "/vault/secrets" });
         assert_eq!(mounts.last(), Some(&secrets), "{name}");
     }
     let status = "vault.hashicorp.com/agent-inject-status";
-    assert_eq!(answer.pod["metadata"]["annotations"][status], "injected");
+    assert_eq!(result.pod["metadata"]["annotations"][status], "injected");
 
-    let config = answer.config("containers", "vault-agent");
+    let config = result.config("containers", "vault-agent");
     assert_eq!(
         config,
         json!({
@@ -180,55 +182,55 @@ fn a_pod_gets_what_vaults_users_know() {
     );
     let mut once = config;
     once["exit_after_auth"] = true.into();
-    assert_eq!(answer.config("initContainers", "vault-agent-init"), once);
+    assert_eq!(result.config("initContainers", "vault-agent-init"), once);
 }
 
 /// Only new pods that request an agent and have none yet are modified.
 #[test]
 fn other_requests_change_nothing() {
     let operation = "/request/operation";
-    for question in [
-        Question::with(&[("agent-inject", Value::Null)]),
-        Question::with(&[("agent-inject", "false".into())]),
-        Question::with(&[("agent-inject", "".into())]),
-        Question::with(&[("agent-inject-status", "injected".into())]),
-        Question::with(&[]).set(operation, "UPDATE".into()),
-        Question::with(&[])
+    for request in [
+        TestReview::with(&[("agent-inject", Value::Null)]),
+        TestReview::with(&[("agent-inject", "false".into())]),
+        TestReview::with(&[("agent-inject", "".into())]),
+        TestReview::with(&[("agent-inject-status", "injected".into())]),
+        TestReview::with(&[]).set(operation, "UPDATE".into()),
+        TestReview::with(&[])
             .set(operation, "DELETE".into())
             .set("/request/object", Value::Null),
-        Question::with(&[]).set("/request/kind/kind", "PodTemplate".into()),
-        Question::with(&[]).set("/request/object/metadata/annotations", Value::Null),
+        TestReview::with(&[]).set("/request/kind/kind", "PodTemplate".into()),
+        TestReview::with(&[]).set("/request/object/metadata/annotations", Value::Null),
         // Without injection, invalid annotations are ignored.
-        Question::with(&[
+        TestReview::with(&[
             ("agent-inject", Value::Null),
             ("agent-run-as-user", "x".into()),
         ]),
     ] {
-        let answer = question.ask();
-        assert!(!answer.is_changed, "{}", question.0);
-        assert_eq!(answer.response["allowed"], true, "{}", question.0);
+        let result = request.send();
+        assert!(!result.is_changed, "{}", request.0);
+        assert_eq!(result.response["allowed"], true, "{}", request.0);
     }
     // The API server calls the webhook again after another webhook has changed the pod.
-    let again = Question::with(&[]).set("/request/object", Question::with(&[]).ask().pod);
-    assert!(!again.ask().is_changed);
+    let again = TestReview::with(&[]).set("/request/object", TestReview::with(&[]).send().pod);
+    assert!(!again.send().is_changed);
     // The webhook has no side effects, so a dry run gets the same response.
-    let dry = Question::with(&[])
+    let dry = TestReview::with(&[])
         .set("/request/dryRun", true.into())
-        .ask();
-    assert_eq!(dry.pod, Question::with(&[]).ask().pod);
+        .send();
+    assert_eq!(dry.pod, TestReview::with(&[]).send().pod);
 }
 
 #[test]
-fn any_prefix_will_do_and_two_must_agree() {
+fn any_prefix_is_accepted_and_values_must_agree() {
     let inject = "tenure.dev/agent-inject";
     let only = [("agent-inject", Value::Null), (inject, "True".into())];
-    assert!(Question::with(&only).ask().is_changed);
+    assert!(TestReview::with(&only).send().is_changed);
     let own = "openbao.openbao.org/role";
-    assert!(Question::with(&[(own, "shop".into())]).ask().is_changed);
-    let answer = Question::with(&[(own, "other".into())]).ask();
+    assert!(TestReview::with(&[(own, "shop".into())]).send().is_changed);
+    let result = TestReview::with(&[(own, "other".into())]).send();
     assert!(
-        answer.refusal().contains("role: conflicts with"),
+        result.rejection().contains("role: conflicts with"),
         "{}",
-        answer.refusal()
+        result.rejection()
     );
 }

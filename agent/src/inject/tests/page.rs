@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{env, fs};
 
 use super::pods::WRITE;
-use crate::inject::annotation::{Foreign, Form};
+use crate::inject::annotation::{Suffix, Unsupported};
 use crate::inject::table::ALL;
 
 const BEGIN: &str = "<!-- made from the list of annotations by `make docs` -->\n";
@@ -14,51 +14,51 @@ const BEGIN: &str = "<!-- made from the list of annotations by `make docs` -->\n
 fn every_annotation_is_documented() {
     let mut table = String::from("\n| Annotation | Default | Description |\n|---|---|---|\n");
     let mut foreign = String::from("\n| Annotation | Behavior |\n|---|---|\n");
-    for one in ALL {
-        let name = match one.form {
-            Form::One => format!("`{}`", one.name),
-            Form::Each => format!("`{}-NAME`", one.name),
-            Form::Either => format!("`{0}`, `{0}-NAME`", one.name),
-            Form::Option => format!("`{}-KEY`", one.name),
+    for annotation in ALL {
+        let name = match annotation.suffix {
+            Suffix::Absent => format!("`{}`", annotation.name),
+            Suffix::SecretName => format!("`{}-NAME`", annotation.name),
+            Suffix::OptionalSecretName => format!("`{0}`, `{0}-NAME`", annotation.name),
+            Suffix::Option => format!("`{}-KEY`", annotation.name),
         };
-        match one.foreign {
-            Some(Foreign::Ignored(why)) => {
+        match annotation.foreign {
+            Some(Unsupported::Ignored(reason)) => {
                 writeln!(
                     foreign,
-                    "| `{}` | Ignored, with a warning: {why}. |",
-                    one.name
+                    "| `{}` | Ignored, with a warning: {reason}. |",
+                    annotation.name
                 )
             }
-            Some(Foreign::RefusedUnless(good, why)) => {
+            Some(Unsupported::RejectedUnless(allowed, reason)) => {
                 writeln!(
                     foreign,
-                    "| {name} | Rejected unless it is `{good}`: {why}. |"
+                    "| {name} | Rejected unless it is `{allowed}`: {reason}. |"
                 )
             }
             None => {
-                let default = match one.default {
+                let default = match annotation.default {
                     "" => String::new(),
                     text if text.contains(' ') => text.to_owned(),
                     value => format!("`{value}`"),
                 };
-                writeln!(table, "| {name} | {default} | {} |", one.about)
+                writeln!(table, "| {name} | {default} | {} |", annotation.about)
             }
         }
         .unwrap();
     }
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/agent-kubernetes.md");
-    let kept = fs::read_to_string(&page).unwrap();
-    let (before, _) = kept.split_once(BEGIN).unwrap();
-    let wanted = format!(
+    let current = fs::read_to_string(&page).unwrap();
+    let (before, _) = current.split_once(BEGIN).unwrap();
+    let expected = format!(
         "{before}{BEGIN}{table}\nTenure does not support these annotations of Vault's \
          injector:\n{foreign}"
     );
     if env::var_os(WRITE).is_some() {
-        fs::write(&page, &wanted).unwrap();
+        fs::write(&page, &expected).unwrap();
     }
-    let kept = fs::read_to_string(&page).unwrap();
+    let current = fs::read_to_string(&page).unwrap();
     assert!(
-        kept == wanted,
+        current == expected,
         "docs/agent-kubernetes.md is out of date: run `make docs`"
     );
 }

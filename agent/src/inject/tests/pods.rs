@@ -8,44 +8,44 @@ use serde_json::{Value, json};
 
 use tenure_edge::config::Environment;
 
-use super::{Answer, Question};
+use super::{ReviewResult, TestReview};
 use crate::config::{AgentConfig, Options};
 
 /// Set by `make docs`.
 pub(super) const WRITE: &str = "TENURE_WRITE_DOCS";
 
-fn keep(name: &str, answer: &Answer) {
-    assert_eq!(answer.response["allowed"], true, "{}", answer.response);
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/inject/tests/pods");
-    let file = folder.join(format!("{name}.json"));
-    let pod = format!("{:#}\n", answer.pod);
+fn assert_golden(name: &str, result: &ReviewResult) {
+    assert_eq!(result.response["allowed"], true, "{}", result.response);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/inject/tests/pods");
+    let file = dir.join(format!("{name}.json"));
+    let pod = format!("{:#}\n", result.pod);
     if env::var_os(WRITE).is_some() {
-        fs::create_dir_all(&folder).unwrap();
+        fs::create_dir_all(&dir).unwrap();
         fs::write(&file, &pod).unwrap();
     }
-    let kept = fs::read_to_string(&file).unwrap_or_default();
+    let golden = fs::read_to_string(&file).unwrap_or_default();
     assert!(
-        kept == pod,
+        golden == pod,
         "{} is out of date: run `make docs`",
         file.display()
     );
 }
 
 /// Asserts that the agent loads its generated configuration without errors or warnings.
-fn is_understood(answer: &Answer) {
+fn assert_config_loads(result: &ReviewResult) {
     for (kind, name) in [
         ("initContainers", "vault-agent-init"),
         ("containers", "vault-agent"),
     ] {
-        let all = answer.pod["spec"][kind].as_array().unwrap();
-        let Some(agent) = all.iter().find(|one| one["name"] == name) else {
+        let all = result.pod["spec"][kind].as_array().unwrap();
+        let Some(agent) = all.iter().find(|item| item["name"] == name) else {
             continue;
         };
         let value = |name: &str| {
             let mut all = agent["env"].as_array().unwrap().iter();
-            let found = all.find(|one| one["name"] == name);
+            let found = all.find(|item| item["name"] == name);
             found
-                .map_or("", |one| one["value"].as_str().unwrap())
+                .map_or("", |item| item["value"].as_str().unwrap())
                 .to_owned()
         };
         let names = [
@@ -55,7 +55,7 @@ fn is_understood(answer: &Answer) {
             "VAULT_LOG_FORMAT",
         ];
         let values = names.map(|name| (name, value(name)));
-        let env = Environment::of(
+        let env = Environment::from_pairs(
             values
                 .each_ref()
                 .map(|(name, value)| (*name, value.as_str())),
@@ -69,21 +69,21 @@ fn is_understood(answer: &Answer) {
 
 fn names(list: &Value) -> Vec<&str> {
     let all = list.as_array().unwrap().iter();
-    all.map(|one| one["name"].as_str().unwrap()).collect()
+    all.map(|item| item["name"].as_str().unwrap()).collect()
 }
 
 #[test]
-fn a_pod_that_says_little() {
-    let answer = Question::with(&[]).ask();
-    is_understood(&answer);
-    keep("deployment", &answer);
+fn pod_with_minimal_annotations() {
+    let result = TestReview::with(&[]).send();
+    assert_config_loads(&result);
+    assert_golden("deployment", &result);
 }
 
 /// Uses nearly all annotations at once.
 #[test]
-fn a_pod_that_says_much() {
+fn pod_with_most_annotations() {
     let patch = r#"[{"op":"add","path":"/env/-","value":{"name":"TZ","value":"UTC"}}]"#;
-    let answer = Question::with(&[
+    let result = TestReview::with(&[
         (
             "agent-inject-template-db",
             "{{ with secret \"database/creds/orders\" }}{{ .Data.username }}{{ end }}".into(),
@@ -126,23 +126,23 @@ fn a_pod_that_says_much() {
         ("template-static-secret-render-interval", "30s".into()),
         ("agent-json-patch", patch.into()),
     ])
-    .ask();
-    assert_eq!(answer.warnings(), "null");
-    is_understood(&answer);
-    keep("everything", &answer);
+    .send();
+    assert_eq!(result.warnings(), "null");
+    assert_config_loads(&result);
+    assert_golden("everything", &result);
 
-    let spec = &answer.pod["spec"];
+    let spec = &result.pod["spec"];
     assert_eq!(
         names(&spec["initContainers"]),
         ["vault-agent-init", "migrate"]
     );
     assert_eq!(spec["shareProcessNamespace"], true);
-    let agent = answer.container("containers", "vault-agent");
+    let agent = result.container("containers", "vault-agent");
     assert_eq!(agent["securityContext"]["runAsUser"], 1234);
     assert_eq!(agent["resources"]["limits"]["memory"], "256Mi");
     assert_eq!(names(&agent["env"]).last(), Some(&"TZ"));
     let mounts = names(&agent["volumeMounts"]);
-    let wanted = [
+    let expected = [
         "home-sidecar",
         "kube-api-access-x7k2p",
         "vault-secrets",
@@ -151,11 +151,11 @@ fn a_pod_that_says_much() {
         "vault-tls-secrets",
         "data",
     ];
-    assert_eq!(mounts, wanted);
-    let others = answer.container("containers", "metrics");
+    assert_eq!(mounts, expected);
+    let others = result.container("containers", "metrics");
     assert_eq!(names(&others["volumeMounts"]), ["kube-api-access-x7k2p"]);
 
-    let config = answer.config("containers", "vault-agent");
+    let config = result.config("containers", "vault-agent");
     let templates = json!([
         {
             "destination": "/etc/api/Api",
@@ -188,7 +188,7 @@ fn a_pod_that_says_much() {
     for (index, path) in sinks.as_array().unwrap().iter().enumerate() {
         assert_eq!(config["auto_auth"]["sink"][index]["config"]["path"], *path);
     }
-    let once = answer.config("initContainers", "vault-agent-init");
+    let once = result.config("initContainers", "vault-agent-init");
     assert_eq!(
         [&once["listener"], &once["cache"]],
         [&Value::Null, &Value::Null]
@@ -198,14 +198,14 @@ fn a_pod_that_says_much() {
 /// A job whose containers have no service account token. Only the agent gets one.
 #[test]
 fn a_job_whose_containers_have_no_account() {
-    let mut question = Question::with(&[
+    let mut request = TestReview::with(&[
         ("agent-pre-populate-only", "true".into()),
         ("agent-set-security-context", "false".into()),
     ]);
-    let spec = &mut question.pod()["spec"];
-    for place in ["containers", "initContainers"] {
-        for one in spec[place].as_array_mut().unwrap() {
-            one.as_object_mut().unwrap().remove("volumeMounts");
+    let spec = &mut request.pod()["spec"];
+    for kind in ["containers", "initContainers"] {
+        for item in spec[kind].as_array_mut().unwrap() {
+            item.as_object_mut().unwrap().remove("volumeMounts");
         }
     }
     let spec = spec.as_object_mut().unwrap();
@@ -213,17 +213,17 @@ fn a_job_whose_containers_have_no_account() {
     spec.remove("initContainers");
     spec.insert("automountServiceAccountToken".into(), false.into());
     spec.insert("restartPolicy".into(), "Never".into());
-    let answer = question.ask();
-    keep("job", &answer);
-    let spec = &answer.pod["spec"];
+    let result = request.send();
+    assert_golden("job", &result);
+    let spec = &result.pod["spec"];
     assert_eq!(names(&spec["containers"]), ["orders", "metrics"]);
     assert_eq!(
         names(&spec["volumes"]),
         ["home-init", "vault-secrets", "vault-agent-account"]
     );
-    let agent = answer.container("initContainers", "vault-agent-init");
+    let agent = result.container("initContainers", "vault-agent-init");
     assert_eq!(agent["securityContext"], Value::Null);
-    let config = answer.config("initContainers", "vault-agent-init");
+    let config = result.config("initContainers", "vault-agent-init");
     let token = &config["auto_auth"]["method"]["config"]["token_path"];
     assert_eq!(
         token,
@@ -234,21 +234,21 @@ fn a_job_whose_containers_have_no_account() {
 /// A custom ConfigMap, with an AWS login through the pod's IAM role.
 #[test]
 fn a_pod_with_its_own_configuration() {
-    let mut question = Question::with(&[
+    let mut request = TestReview::with(&[
         ("agent-configmap", "orders-agent".into()),
         ("auth-type", "aws".into()),
         ("role", Value::Null),
         ("agent-inject-secret-db", Value::Null),
     ]);
-    let orders = &mut question.pod()["spec"]["containers"][0];
+    let orders = &mut request.pod()["spec"]["containers"][0];
     let file = "/var/run/secrets/eks.amazonaws.com/serviceaccount/token";
     orders["env"] = json!([
         { "name": "PORT", "value": "80" },
         { "name": "AWS_ROLE_ARN", "value": "arn:aws:iam::111122223333:role/orders" },
         { "name": "AWS_WEB_IDENTITY_TOKEN_FILE", "value": file },
     ]);
-    let folder = "/var/run/secrets/eks.amazonaws.com/serviceaccount";
-    let mount = json!({ "name": "aws-iam-token", "mountPath": folder, "readOnly": true });
+    let dir = "/var/run/secrets/eks.amazonaws.com/serviceaccount";
+    let mount = json!({ "name": "aws-iam-token", "mountPath": dir, "readOnly": true });
     orders["volumeMounts"]
         .as_array_mut()
         .unwrap()
@@ -256,13 +256,13 @@ fn a_pod_with_its_own_configuration() {
     let source =
         json!({ "audience": "sts.amazonaws.com", "expirationSeconds": 86_400, "path": "token" });
     let volume = json!({ "name": "aws-iam-token", "projected": { "sources": [{ "serviceAccountToken": source }] } });
-    question.pod()["spec"]["volumes"]
+    request.pod()["spec"]["volumes"]
         .as_array_mut()
         .unwrap()
         .push(volume);
-    let answer = question.ask();
-    keep("configmap", &answer);
-    let agent = answer.container("containers", "vault-agent");
+    let result = request.send();
+    assert_golden("configmap", &result);
+    let agent = result.container("containers", "vault-agent");
     assert_eq!(
         agent["args"],
         json!(["agent", "-config=/vault/configs/config.hcl"])

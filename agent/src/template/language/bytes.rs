@@ -9,19 +9,19 @@ pub fn to_text(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         text.push_str(chunk.valid());
-        let others = chunk.invalid().iter();
-        text.extend(others.filter_map(|byte| char::from_u32(FIRST + u32::from(*byte))));
+        let invalid = chunk.invalid().iter();
+        text.extend(invalid.filter_map(|byte| char::from_u32(FIRST + u32::from(*byte))));
     }
     text
 }
 
-pub(super) fn of_text(text: &str) -> Vec<u8> {
+pub(super) fn from_text(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
-    for one in text.chars() {
-        let byte = u32::from(one).checked_sub(FIRST);
+    for character in text.chars() {
+        let byte = u32::from(character).checked_sub(FIRST);
         match byte.and_then(|byte| u8::try_from(byte).ok()) {
             Some(byte) => bytes.push(byte),
-            None => bytes.extend(one.encode_utf8(&mut [0; 4]).as_bytes()),
+            None => bytes.extend(character.encode_utf8(&mut [0; 4]).as_bytes()),
         }
     }
     bytes

@@ -10,7 +10,7 @@ use base64::{
 };
 use md5::{Digest as _, Md5};
 
-use super::functions::{Args, Called, Function, function, text};
+use super::functions::{Args, Function, FunctionResult, function, text};
 use super::{bytes, json, toml, yaml};
 
 pub(super) const FUNCTIONS: &[Function] = &[
@@ -104,17 +104,21 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 fn raw(args: Args<'_>, at: usize) -> Result<Vec<u8>, String> {
-    Ok(bytes::of_text(&args.text(at)?))
+    Ok(bytes::from_text(&args.text(at)?))
 }
 
-fn decoded(args: Args<'_>, engine: &GeneralPurpose) -> Called {
+fn decoded(args: Args<'_>, engine: &GeneralPurpose) -> FunctionResult {
     let decoded = engine.decode(args.text(0)?.as_bytes());
     text(bytes::to_text(
         &decoded.map_err(|_| "argument 1 is not valid base64")?,
     ))
 }
 
-fn parsed(args: Args<'_>, parse: fn(&str) -> Option<serde_json::Value>, format: &str) -> Called {
+fn parsed(
+    args: Args<'_>,
+    parse: fn(&str) -> Option<serde_json::Value>,
+    format: &str,
+) -> FunctionResult {
     match &*args.text(0)? {
         "" => super::functions::map([]),
         text => match parse(text) {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use gotmpl::Value;
 
-use super::pass::Pass;
-use super::{encodings, lists, numbers, printf, scratch, sources, sprig, texts};
+use super::pass::RenderPass;
+use super::{encodings, lists, numbers, printf, scratch, sources, sprig, strings};
 
 /// A function's result. Errors never include argument values, which may be secrets.
-pub type Called = Result<Value, String>;
+pub type FunctionResult = Result<Value, String>;
 
 /// A template function.
 pub struct Function {
@@ -19,8 +19,8 @@ pub struct Function {
     /// Its usage and description.
     pub about: &'static str,
     /// The minimum and maximum number of arguments.
-    takes: (usize, usize),
-    run: fn(&Pass, Args<'_>) -> Called,
+    arity: (usize, usize),
+    run: fn(&RenderPass, Args<'_>) -> FunctionResult,
 }
 
 /// No limit on the number of arguments.
@@ -28,26 +28,24 @@ pub(super) const ANY: usize = usize::MAX;
 
 pub(super) const fn function(
     name: &'static str,
-    takes: (usize, usize),
+    arity: (usize, usize),
     about: &'static str,
-    run: fn(&Pass, Args<'_>) -> Called,
+    run: fn(&RenderPass, Args<'_>) -> FunctionResult,
 ) -> Function {
     Function {
         name,
         about,
-        takes,
+        arity,
         run,
     }
 }
 
 impl Function {
-    pub(super) fn call(&self, pass: &Pass, values: &[Value]) -> Called {
-        let (least, most) = self.takes;
+    pub(super) fn call(&self, pass: &RenderPass, values: &[Value]) -> FunctionResult {
+        let (min, max) = self.arity;
         match values.len() {
-            count if count < least => {
-                Err(format!("expects at least {least} arguments, got {count}"))
-            }
-            count if count > most => Err(format!("expects at most {most} arguments, got {count}")),
+            count if count < min => Err(format!("expects at least {min} arguments, got {count}")),
+            count if count > max => Err(format!("expects at most {max} arguments, got {count}")),
             _ => (self.run)(pass, Args(values)),
         }
     }
@@ -56,7 +54,7 @@ impl Function {
 /// All functions, in titled groups.
 pub const GROUPS: &[(&str, &[Function])] = &[
     ("Secrets and environment", sources::FUNCTIONS),
-    ("Strings", texts::FUNCTIONS),
+    ("Strings", strings::FUNCTIONS),
     ("Lists and maps", lists::FUNCTIONS),
     ("Formats, encodings and hashes", encodings::FUNCTIONS),
     ("Numbers", numbers::FUNCTIONS),
@@ -70,7 +68,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Function> {
 }
 
 /// Consul Template functions that Tenure does not support, with the reason.
-pub const REFUSED: &[(&[&str], &str)] = &[
+pub const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["pkiCert", "pkiSign"], "Tenure has no PKI engine yet"),
     (
         &[
@@ -169,10 +167,10 @@ impl<'a> Args<'a> {
     }
 
     /// Returns an integer argument between 0 and `max`.
-    pub(super) fn count(self, at: usize, most: usize) -> Result<usize, String> {
+    pub(super) fn count(self, at: usize, max: usize) -> Result<usize, String> {
         let count = usize::try_from(self.number(at)?).ok();
-        let count = count.filter(|count| *count <= most);
-        count.ok_or_else(|| format!("argument {} must be between 0 and {most}", at + 1))
+        let count = count.filter(|count| *count <= max);
+        count.ok_or_else(|| format!("argument {} must be between 0 and {max}", at + 1))
     }
 
     /// Returns a list argument. Nil counts as an empty list.
@@ -200,14 +198,14 @@ impl<'a> Args<'a> {
     }
 }
 
-pub(super) fn text(text: impl AsRef<str>) -> Called {
+pub(super) fn text(text: impl AsRef<str>) -> FunctionResult {
     Ok(Value::String(Arc::from(text.as_ref())))
 }
 
-pub(super) fn list(values: impl IntoIterator<Item = Value>) -> Called {
+pub(super) fn list(values: impl IntoIterator<Item = Value>) -> FunctionResult {
     Ok(Value::List(values.into_iter().collect()))
 }
 
-pub(super) fn map(entries: impl IntoIterator<Item = (Arc<str>, Value)>) -> Called {
+pub(super) fn map(entries: impl IntoIterator<Item = (Arc<str>, Value)>) -> FunctionResult {
     Ok(Value::Map(Arc::new(entries.into_iter().collect())))
 }

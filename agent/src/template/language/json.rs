@@ -11,9 +11,9 @@ pub fn read(value: &serde_json::Value) -> Value {
         serde_json::Value::Null => Value::Nil,
         serde_json::Value::Bool(value) => Value::Bool(*value),
         serde_json::Value::Number(number) => {
-            let whole = number.as_i64().map(Value::Int);
-            let whole = whole.or_else(|| number.as_u64().map(Value::Uint));
-            whole.unwrap_or_else(|| Value::Float(number.as_f64().unwrap_or_default()))
+            let integer = number.as_i64().map(Value::Int);
+            let integer = integer.or_else(|| number.as_u64().map(Value::Uint));
+            integer.unwrap_or_else(|| Value::Float(number.as_f64().unwrap_or_default()))
         }
         serde_json::Value::String(text) => Value::from(text.as_str()),
         serde_json::Value::Array(list) => Value::List(list.iter().map(read).collect()),
@@ -50,11 +50,11 @@ impl Writer {
             Value::String(text) => self.string(text),
             Value::List(list) => {
                 let write = |out: &mut Self, value: &Value| out.value(value, depth + 1);
-                self.several('[', list.iter(), ']', depth, write);
+                self.delimited('[', list.iter(), ']', depth, write);
             }
             Value::Map(map) => {
                 let space = if self.pretty { ": " } else { ":" };
-                self.several('{', map.iter(), '}', depth, |out, (key, value)| {
+                self.delimited('{', map.iter(), '}', depth, |out, (key, value)| {
                     out.string(key);
                     out.text.push_str(space);
                     out.value(value, depth + 1);
@@ -67,22 +67,22 @@ impl Writer {
         }
     }
 
-    fn several<T>(
+    fn delimited<T>(
         &mut self,
         open: char,
-        all: impl ExactSizeIterator<Item = T>,
+        items: impl ExactSizeIterator<Item = T>,
         close: char,
         depth: usize,
         write: impl Fn(&mut Self, T),
     ) {
         self.text.push(open);
-        let is_empty = all.len() == 0;
-        for (at, one) in all.enumerate() {
+        let is_empty = items.len() == 0;
+        for (at, item) in items.enumerate() {
             if at > 0 {
                 self.text.push(',');
             }
             self.line(depth + 1);
-            write(self, one);
+            write(self, item);
         }
         if !is_empty {
             self.line(depth);
@@ -99,17 +99,17 @@ impl Writer {
 
     fn string(&mut self, text: &str) {
         let quoted = serde_json::Value::from(text).to_string();
-        for one in quoted.chars() {
-            let escaped = match one {
+        for character in quoted.chars() {
+            let escaped = match character {
                 '<' | '>' | '&' => self.escape,
                 '\u{2028}' | '\u{2029}' => true,
                 _ => false,
             };
             match escaped {
                 true => {
-                    let _ = write!(self.text, "\\u{:04x}", u32::from(one));
+                    let _ = write!(self.text, "\\u{:04x}", u32::from(character));
                 }
-                false => self.text.push(one),
+                false => self.text.push(character),
             }
         }
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use gotmpl::Value;
 
-use super::functions::{Args, Called, Function, function, list};
-use crate::limits::TEMPLATE_TURNS_MAX;
+use super::functions::{Args, Function, FunctionResult, function, list};
+use crate::limits::TEMPLATE_ITERATIONS_MAX;
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -14,38 +14,38 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`in .List \"a\"`, `in .Text \"a\"`: returns whether the list or string contains \
          the value.",
-        |_, args| Ok(Value::Bool(holds(args.value(0), args.value(1)))),
+        |_, args| Ok(Value::Bool(contains_value(args.value(0), args.value(1)))),
     ),
     function(
         "contains",
         (2, 2),
         "`.List | contains \"a\"`: like `in`, with the arguments in pipeline order.",
-        |_, args| Ok(Value::Bool(holds(args.value(1), args.value(0)))),
+        |_, args| Ok(Value::Bool(contains_value(args.value(1), args.value(0)))),
     ),
     function(
         "containsAll",
         (2, 2),
         "`.List | containsAll .Wanted`: returns whether every element of the first list is \
          in the second.",
-        |_, args| Ok(Value::Bool(found(args)?.all(|found| found))),
+        |_, args| Ok(Value::Bool(membership(args)?.all(|found| found))),
     ),
     function(
         "containsAny",
         (2, 2),
         "Returns whether any element of the first list is in the second.",
-        |_, args| Ok(Value::Bool(found(args)?.any(|found| found))),
+        |_, args| Ok(Value::Bool(membership(args)?.any(|found| found))),
     ),
     function(
         "containsNone",
         (2, 2),
         "Returns whether no element of the first list is in the second.",
-        |_, args| Ok(Value::Bool(!found(args)?.any(|found| found))),
+        |_, args| Ok(Value::Bool(!membership(args)?.any(|found| found))),
     ),
     function(
         "containsNotAll",
         (2, 2),
         "Returns whether some element of the first list is missing from the second.",
-        |_, args| Ok(Value::Bool(!found(args)?.all(|found| found))),
+        |_, args| Ok(Value::Bool(!membership(args)?.all(|found| found))),
     ),
     function(
         "loop",
@@ -57,10 +57,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
                 _ => (args.number(0)?, args.number(1)?),
             };
             let count = u64::try_from(to.saturating_sub(from)).unwrap_or_default();
-            match count <= TEMPLATE_TURNS_MAX {
+            match count <= TEMPLATE_ITERATIONS_MAX {
                 true => list((from..to).map(Value::Int)),
                 false => Err(format!(
-                    "exceeds the limit of {TEMPLATE_TURNS_MAX} iterations"
+                    "exceeds the limit of {TEMPLATE_ITERATIONS_MAX} iterations"
                 )),
             }
         },
@@ -93,8 +93,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 type Map = BTreeMap<Arc<str>, Value>;
 
-pub(super) fn holds(within: &Value, value: &Value) -> bool {
-    match (within, value) {
+pub(super) fn contains_value(container: &Value, value: &Value) -> bool {
+    match (container, value) {
         (Value::List(list), _) => list.contains(value),
         (Value::String(text), Value::String(part)) => text.contains(&**part),
         _ => false,
@@ -102,18 +102,21 @@ pub(super) fn holds(within: &Value, value: &Value) -> bool {
 }
 
 /// Returns, for each element of the first list, whether the second argument contains it.
-fn found<'a>(args: Args<'a>) -> Result<impl Iterator<Item = bool> + 'a, String> {
-    let within = args.value(1);
-    Ok(args.list(0)?.iter().map(move |one| holds(within, one)))
+fn membership<'a>(args: Args<'a>) -> Result<impl Iterator<Item = bool> + 'a, String> {
+    let container = args.value(1);
+    Ok(args
+        .list(0)?
+        .iter()
+        .map(move |element| contains_value(container, element)))
 }
 
 /// Merges two maps recursively. Empty values count as unset.
-fn merged(first: &Map, second: &Map, second_counts: bool) -> Value {
+fn merged(first: &Map, second: &Map, second_wins: bool) -> Value {
     let mut all = first.clone();
     for (key, new) in second {
         let value = match all.get(key) {
-            Some(Value::Map(old)) if let Value::Map(new) = new => merged(old, new, second_counts),
-            Some(old) if old.is_truthy() && !(second_counts && new.is_truthy()) => continue,
+            Some(Value::Map(old)) if let Value::Map(new) = new => merged(old, new, second_wins),
+            Some(old) if old.is_truthy() && !(second_wins && new.is_truthy()) => continue,
             _ => new.clone(),
         };
         all.insert(Arc::clone(key), value);
@@ -163,6 +166,6 @@ impl From<Tree> for Value {
 }
 
 /// Returns a list of the values that satisfy `keep`.
-pub(super) fn filtered(values: &[Value], keep: impl Fn(&Value) -> bool) -> Called {
+pub(super) fn filtered(values: &[Value], keep: impl Fn(&Value) -> bool) -> FunctionResult {
     list(values.iter().filter(|value| keep(value)).cloned())
 }

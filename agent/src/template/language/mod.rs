@@ -14,7 +14,7 @@ mod printf;
 mod scratch;
 mod sources;
 mod sprig;
-mod texts;
+mod strings;
 mod toml;
 mod yaml;
 
@@ -28,12 +28,12 @@ use gotmpl::parse::{ListNode, Pos};
 use gotmpl::{FuncMap, MissingKey, Template, TemplateError, Value, ValueFunc};
 
 pub use self::bytes::to_text;
-pub use self::pass::{Known, Pass, Query};
-use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_TURNS_MAX};
+pub use self::pass::{FetchedValues, Query, RenderPass};
+use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_ITERATIONS_MAX};
 
 /// Options for parsing and evaluating a template.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rules {
+pub struct TemplateOptions {
     /// `left_delimiter`, replacing `{{`.
     pub left: Option<String>,
     /// `right_delimiter`.
@@ -58,7 +58,7 @@ impl Program {
     ///
     /// # Errors
     /// The template is invalid or calls an unavailable function. The error includes the line.
-    pub fn parse(name: &str, text: &str, rules: &Rules) -> Result<Self, String> {
+    pub fn parse(name: &str, text: &str, rules: &TemplateOptions) -> Result<Self, String> {
         if text.len() > TEMPLATE_BYTES_MAX {
             return Err(format!(
                 "the template exceeds the limit of {TEMPLATE_BYTES_MAX} bytes"
@@ -70,13 +70,13 @@ impl Program {
         let parsed = parsed.map_err(|error| error.to_string())?;
         let mut bodies = Vec::new();
         for part in parsed.templates() {
-            let mut body = parsed.lookup(part).cloned().unwrap_or_else(nothing);
+            let mut body = parsed.lookup(part).cloned().unwrap_or_else(empty_body);
             names::check(&mut body, &rules.denied)
                 .map_err(|(line, problem)| format!("template: {name}:{line}: {problem}"))?;
             bodies.push((part.to_owned(), body));
         }
         if parsed.lookup(name).is_none() {
-            bodies.push((name.to_owned(), nothing()));
+            bodies.push((name.to_owned(), empty_body()));
         }
         Ok(Self {
             name: name.to_owned(),
@@ -90,28 +90,29 @@ impl Program {
     ///
     /// # Errors
     /// A function rejected its arguments.
-    pub fn render(&self, pass: &Arc<Pass>) -> Result<Vec<u8>, String> {
+    pub fn render(&self, pass: &Arc<RenderPass>) -> Result<Vec<u8>, String> {
         let missing_key = match self.strict {
             true => MissingKey::Error,
             false => MissingKey::Invalid,
         };
         let template = Template::new(&self.name)
             .missing_key(missing_key)
-            .max_range_iters(TEMPLATE_TURNS_MAX)
-            .funcs(calls(pass));
+            .max_range_iters(TEMPLATE_ITERATIONS_MAX)
+            .funcs(function_map(pass));
         let with = |template: Template, (name, body): &(String, ListNode)| {
             template.add_parse_tree(name, body.clone())
         };
         let template = Arc::new(self.bodies.iter().fold(template, with));
-        pass.run_within(&template);
+        pass.set_template(&template);
         let text = template.execute_template_to_string(&self.name, &Value::Nil);
-        let text = text.map_err(|error| format!("template: {}: {}", self.name, plain(&error)))?;
-        Ok(bytes::of_text(&text))
+        let text = text
+            .map_err(|error| format!("template: {}: {}", self.name, strip_error_prefix(&error)))?;
+        Ok(bytes::from_text(&text))
     }
 }
 
 /// Returns the error's message without the common prefix.
-fn plain(error: &TemplateError) -> String {
+fn strip_error_prefix(error: &TemplateError) -> String {
     let text = error.to_string();
     match text.strip_prefix("execution error: ") {
         Some(rest) => rest.to_owned(),
@@ -119,19 +120,19 @@ fn plain(error: &TemplateError) -> String {
     }
 }
 
-fn nothing() -> ListNode {
+fn empty_body() -> ListNode {
     ListNode {
         pos: Pos::new(0, 1),
         nodes: Vec::new(),
     }
 }
 
-fn calls(pass: &Arc<Pass>) -> FuncMap {
+fn function_map(pass: &Arc<RenderPass>) -> FuncMap {
     let call = |function: &'static functions::Function| -> (String, ValueFunc) {
         let pass = Arc::clone(pass);
         let run = move |values: &[Value]| {
-            let called = function.call(&pass, values);
-            called.map_err(|problem| TemplateError::Exec(format!("{}: {problem}", function.name)))
+            let result = function.call(&pass, values);
+            result.map_err(|problem| TemplateError::Exec(format!("{}: {problem}", function.name)))
         };
         (function.name.to_owned(), Arc::new(run))
     };

@@ -2,10 +2,10 @@
 
 use gotmpl::parse::{Expr, ListNode, Node, PipeNode};
 
-use super::functions::{self, REFUSED};
+use super::functions::{self, UNSUPPORTED};
 
 /// The built-in functions of Go's text/template.
-const OF_GO: &[&str] = &[
+const GO_BUILTINS: &[&str] = &[
     "and", "call", "eq", "ge", "gt", "html", "index", "js", "le", "len", "lt", "ne", "not", "or",
     "print", "printf", "println", "slice", "urlquery",
 ];
@@ -42,38 +42,40 @@ fn pipe(pipe: &mut PipeNode, denied: &[String]) -> Result<(), Problem> {
         .commands
         .iter_mut()
         .flat_map(|command| &mut command.args);
-    expressions.try_for_each(|one| expression(one, denied))
+    expressions.try_for_each(|expr| expression(expr, denied))
 }
 
-fn expression(one: &mut Expr, denied: &[String]) -> Result<(), Problem> {
-    if let Expr::Chain(at, inner, fields) = one
+fn expression(expr: &mut Expr, denied: &[String]) -> Result<(), Problem> {
+    if let Expr::Chain(at, inner, fields) = expr
         && let Expr::Identifier(_, name) = inner.as_ref()
         && name == "scratch"
         && let [method] = fields.as_slice()
     {
-        *one = Expr::Identifier(*at, format!("scratch.{method}").into());
+        *expr = Expr::Identifier(*at, format!("scratch.{method}").into());
     }
-    match one {
+    match expr {
         Expr::Pipe(_, inner) => pipe(inner, denied),
         Expr::Chain(_, inner, _) => expression(inner, denied),
-        Expr::Identifier(at, name) => is_there(name, denied).map_err(|problem| (at.line, problem)),
+        Expr::Identifier(at, name) => {
+            check_function(name, denied).map_err(|problem| (at.line, problem))
+        }
         _ => Ok(()),
     }
 }
 
-fn is_there(name: &str, denied: &[String]) -> Result<(), String> {
+fn check_function(name: &str, denied: &[String]) -> Result<(), String> {
     let family = name.split('.').next().unwrap_or(name);
     if denied.iter().any(|denied| denied == family) {
         return Err(format!(
             "function {family:?} is denied by function_denylist"
         ));
     }
-    if OF_GO.contains(&name) || functions::all().any(|function| function.name == name) {
+    if GO_BUILTINS.contains(&name) || functions::all().any(|function| function.name == name) {
         return Ok(());
     }
-    let refused = REFUSED.iter().find(|(names, _)| names.contains(&name));
-    match refused {
-        Some((_, why)) => Err(format!("function {name:?} is not supported: {why}")),
+    let unsupported = UNSUPPORTED.iter().find(|(names, _)| names.contains(&name));
+    match unsupported {
+        Some((_, reason)) => Err(format!("function {name:?} is not supported: {reason}")),
         None => Err(format!("function {name:?} is not defined")),
     }
 }

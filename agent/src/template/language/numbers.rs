@@ -2,47 +2,47 @@
 
 use gotmpl::Value;
 
-use super::functions::{Args, Called, Function, function};
+use super::functions::{Args, Function, FunctionResult, function};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "add",
         (2, 2),
         "Returns the sum of two numbers.",
-        |_, args| of(args, i64::checked_add, |a, b| a + b),
+        |_, args| arithmetic(args, i64::checked_add, |a, b| a + b),
     ),
     function(
         "subtract",
         (2, 2),
         "`5 | subtract 2`: returns 3.",
-        |_, args| of(args, i64::checked_sub, |a, b| a - b),
+        |_, args| arithmetic(args, i64::checked_sub, |a, b| a - b),
     ),
     function(
         "multiply",
         (2, 2),
         "Returns the product of two numbers.",
-        |_, args| of(args, i64::checked_mul, |a, b| a * b),
+        |_, args| arithmetic(args, i64::checked_mul, |a, b| a * b),
     ),
     function(
         "divide",
         (2, 2),
         "`9 | divide 2` returns 4, and `9 | divide 2.0` returns 4.5.",
-        |_, args| of(args, i64::checked_div, |a, b| a / b),
+        |_, args| arithmetic(args, i64::checked_div, |a, b| a / b),
     ),
     function("modulo", (2, 2), "`9 | modulo 4`: returns 1.", |_, args| {
-        of(args, i64::checked_rem, |a, b| a % b)
+        arithmetic(args, i64::checked_rem, |a, b| a % b)
     }),
     function(
         "minimum",
         (2, 2),
         "Returns the smaller of two numbers.",
-        |_, args| of(args, |a, b| Some(a.min(b)), f64::min),
+        |_, args| arithmetic(args, |a, b| Some(a.min(b)), f64::min),
     ),
     function(
         "maximum",
         (2, 2),
         "Returns the larger of two numbers.",
-        |_, args| of(args, |a, b| Some(a.max(b)), f64::max),
+        |_, args| arithmetic(args, |a, b| Some(a.max(b)), f64::max),
     ),
     function(
         "parseBool",
@@ -75,7 +75,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// Parses a number. An empty string is zero.
-fn parsed<T: std::str::FromStr + Default>(args: Args<'_>, value: fn(T) -> Value) -> Called {
+fn parsed<T: std::str::FromStr + Default>(args: Args<'_>, value: fn(T) -> Value) -> FunctionResult {
     let number = match &*args.text(0)? {
         "" => Some(T::default()),
         text => text.parse().ok(),
@@ -86,19 +86,23 @@ fn parsed<T: std::str::FromStr + Default>(args: Args<'_>, value: fn(T) -> Value)
 }
 
 /// Applies the integer operation, or the float operation if either argument is a float.
-fn of(args: Args<'_>, whole: fn(i64, i64) -> Option<i64>, real: fn(f64, f64) -> f64) -> Called {
+fn arithmetic(
+    args: Args<'_>,
+    int_op: fn(i64, i64) -> Option<i64>,
+    float_op: fn(f64, f64) -> f64,
+) -> FunctionResult {
     let (last, first) = (args.value(0), args.value(1));
-    let is_real = |value: &Value| matches!(value, Value::Float(_));
-    if is_real(first) || is_real(last) {
+    let is_float = |value: &Value| matches!(value, Value::Float(_));
+    if is_float(first) || is_float(last) {
         let numbers = first.as_float().zip(last.as_float());
         let (first, last) = numbers.ok_or("expects numbers")?;
-        return Ok(Value::Float(real(first, last)));
+        return Ok(Value::Float(float_op(first, last)));
     }
     let number = |at| match args.value(at) {
         Value::String(_) => Err("expects numbers; use parseInt to convert a string".to_owned()),
         _ => args.number(at),
     };
-    let result = whole(number(1)?, number(0)?);
+    let result = int_op(number(1)?, number(0)?);
     result
         .map(Value::Int)
         .ok_or_else(|| "division by zero or integer overflow".to_owned())

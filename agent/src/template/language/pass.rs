@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use gotmpl::{Template, Value};
 use tenure_core::types::UnixMillis;
 
-use super::functions::Called;
+use super::functions::FunctionResult;
 use crate::limits::TEMPLATE_DEPTH_MAX;
 
 /// A value that a template requests. Identical queries are fetched once for all templates.
@@ -42,12 +42,12 @@ impl fmt::Debug for Query {
 }
 
 /// The fetched values, by query.
-pub type Known = BTreeMap<Query, Value>;
+pub type FetchedValues = BTreeMap<Query, Value>;
 
 /// One rendering of a template.
-pub struct Pass {
-    known: Arc<Known>,
-    asked: Mutex<BTreeSet<Query>>,
+pub struct RenderPass {
+    known: Arc<FetchedValues>,
+    queries: Mutex<BTreeSet<Query>>,
     pub(super) now: UnixMillis,
     pub(super) sandbox: Option<PathBuf>,
     pub(super) scratch: Mutex<BTreeMap<Arc<str>, Value>>,
@@ -55,12 +55,12 @@ pub struct Pass {
     depth: AtomicUsize,
 }
 
-impl Pass {
+impl RenderPass {
     /// Creates the context for one rendering.
-    pub fn new(known: Arc<Known>, now: UnixMillis, sandbox: Option<PathBuf>) -> Arc<Self> {
+    pub fn new(known: Arc<FetchedValues>, now: UnixMillis, sandbox: Option<PathBuf>) -> Arc<Self> {
         Arc::new(Self {
             known,
-            asked: Mutex::default(),
+            queries: Mutex::default(),
             now,
             sandbox,
             scratch: Mutex::default(),
@@ -70,25 +70,25 @@ impl Pass {
     }
 
     /// Records a query and returns its value, or nil if it has not been fetched yet.
-    pub(super) fn ask(&self, query: Query) -> Value {
-        let answer = self.known.get(&query).cloned();
-        locked(&self.asked).insert(query);
-        answer.unwrap_or(Value::Nil)
+    pub(super) fn query(&self, query: Query) -> Value {
+        let value = self.known.get(&query).cloned();
+        locked(&self.queries).insert(query);
+        value.unwrap_or(Value::Nil)
     }
 
     /// Returns all queries that the template made.
-    pub fn asked(&self) -> BTreeSet<Query> {
-        locked(&self.asked).clone()
+    pub fn queries(&self) -> BTreeSet<Query> {
+        locked(&self.queries).clone()
     }
 
     /// Sets the template whose definitions `executeTemplate` calls.
-    pub(super) fn run_within(&self, template: &Arc<Template>) {
+    pub(super) fn set_template(&self, template: &Arc<Template>) {
         // A pass is used for only one rendering, so this is set once.
         let _ = self.template.set(Arc::downgrade(template));
     }
 
     /// Renders a named template, up to a maximum recursion depth.
-    pub(super) fn part(&self, name: &str, data: &Value) -> Called {
+    pub(super) fn execute_named(&self, name: &str, data: &Value) -> FunctionResult {
         let template = self.template.get().and_then(Weak::upgrade);
         let template = template.ok_or("no template is being rendered")?;
         if self.depth.fetch_add(1, Relaxed) >= TEMPLATE_DEPTH_MAX {
@@ -98,7 +98,8 @@ impl Pass {
         }
         let text = template.execute_template_to_string(name, data);
         self.depth.fetch_sub(1, Relaxed);
-        text.map(Value::from).map_err(|error| super::plain(&error))
+        text.map(Value::from)
+            .map_err(|error| super::strip_error_prefix(&error))
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use gotmpl::Value;
 
-use super::functions::{Args, Called, Function, function, list, text};
-use super::pass::{Pass, locked};
+use super::functions::{Args, Function, FunctionResult, function, list, text};
+use super::pass::{RenderPass, locked};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -25,8 +25,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "`scratch.Get \"name\"`: returns the key's value, or nil.",
         |pass, args| {
-            let note = locked(&pass.scratch).get(&*args.text(0)?).cloned();
-            Ok(note.unwrap_or(Value::Nil))
+            let value = locked(&pass.scratch).get(&*args.text(0)?).cloned();
+            Ok(value.unwrap_or(Value::Nil))
         },
     ),
     function(
@@ -65,24 +65,24 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ),
 ];
 
-fn set(pass: &Pass, args: Args<'_>, keep: bool) -> Called {
-    let (name, mut notes) = (args.text(0)?, locked(&pass.scratch));
-    if !(keep && notes.contains_key(&*name)) {
-        notes.insert(Arc::from(name), args.value(1).clone());
+fn set(pass: &RenderPass, args: Args<'_>, keep_existing: bool) -> FunctionResult {
+    let (name, mut scratch) = (args.text(0)?, locked(&pass.scratch));
+    if !(keep_existing && scratch.contains_key(&*name)) {
+        scratch.insert(Arc::from(name), args.value(1).clone());
     }
     text("")
 }
 
-fn map_set(pass: &Pass, args: Args<'_>, keep: bool) -> Called {
-    let (name, key, mut notes) = (args.text(0)?, args.text(1)?, locked(&pass.scratch));
-    let mut map = match notes.get(&*name) {
+fn map_set(pass: &RenderPass, args: Args<'_>, keep_existing: bool) -> FunctionResult {
+    let (name, key, mut scratch) = (args.text(0)?, args.text(1)?, locked(&pass.scratch));
+    let mut map = match scratch.get(&*name) {
         Some(Value::Map(map)) => BTreeMap::clone(map),
         Some(_) => return Err("the scratch value is not a map".to_owned()),
         None => BTreeMap::new(),
     };
-    if !(keep && map.contains_key(&*key)) {
+    if !(keep_existing && map.contains_key(&*key)) {
         map.insert(Arc::from(key), args.value(2).clone());
-        notes.insert(Arc::from(name), Value::Map(Arc::new(map)));
+        scratch.insert(Arc::from(name), Value::Map(Arc::new(map)));
     }
     text("")
 }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use gotmpl::Value;
 use tenure_core::go_time;
-use tenure_edge::config::fill;
+use tenure_edge::config::expand_address_templates;
 
 use super::bytes;
-use super::functions::{ANY, Args, Called, Function, function, text};
-use super::pass::{Pass, Query};
+use super::functions::{ANY, Args, Function, FunctionResult, function, text};
+use super::pass::{Query, RenderPass};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -28,7 +28,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "`secrets \"secret/metadata/\"`: lists the keys under a path.",
         |pass, args| match args.text(0)?.trim() {
             "" => Ok(Value::from(Vec::new())),
-            path => Ok(pass.ask(Query::List(path.trim_matches('/').to_owned()))),
+            path => Ok(pass.query(Query::List(path.trim_matches('/').to_owned()))),
         },
     ),
     function(
@@ -73,7 +73,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
             0 => text(go_time::format(pass.now, "2006-01-02T15:04:05Z07:00")),
             _ => match &*args.text(0)? {
                 "unix" => text((pass.now.get() / 1_000).to_string()),
-                example => text(go_time::format(pass.now, example)),
+                layout => text(go_time::format(pass.now, layout)),
             },
         },
     ),
@@ -82,14 +82,19 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "`sockaddr \"GetPrivateIP\"`: returns an address of this machine, as in \
          configuration files.",
-        |_, args| text(fill(&format!("{{{{ {} }}}}", args.text(0)?))?),
+        |_, args| {
+            text(expand_address_templates(&format!(
+                "{{{{ {} }}}}",
+                args.text(0)?
+            ))?)
+        },
     ),
     function(
         "executeTemplate",
         (1, 2),
         "`executeTemplate \"name\" .`: renders a template created with `define`, and \
          returns the result as a string.",
-        |pass, args| pass.part(&args.text(0)?, args.value(1)),
+        |pass, args| pass.execute_named(&args.text(0)?, args.value(1)),
     ),
 ];
 
@@ -100,13 +105,13 @@ fn variable(name: &str) -> Option<String> {
     Some(bytes::to_text(value.as_encoded_bytes()))
 }
 
-fn secret(pass: &Pass, args: Args<'_>) -> Called {
+fn secret(pass: &RenderPass, args: Args<'_>) -> FunctionResult {
     let path = args.text(0)?.trim().trim_matches('/').to_owned();
     if path.is_empty() {
         return Ok(Value::Nil);
     }
     if args.len() == 1 {
-        return Ok(pass.ask(Query::Read(path)));
+        return Ok(pass.query(Query::Read(path)));
     }
     let mut data = BTreeMap::new();
     for at in 1..args.len() {
@@ -119,28 +124,28 @@ fn secret(pass: &Pass, args: Args<'_>) -> Called {
         };
         data.insert(key.trim().to_owned(), value.trim().to_owned());
     }
-    Ok(pass.ask(Query::Write(path, data)))
+    Ok(pass.query(Query::Write(path, data)))
 }
 
-fn file(pass: &Pass, args: Args<'_>) -> Called {
+fn file(pass: &RenderPass, args: Args<'_>) -> FunctionResult {
     let path = PathBuf::from(&*args.text(0)?);
     if path.as_os_str().is_empty() {
         return text("");
     }
     match &pass.sandbox {
-        Some(folder) if !is_within(&path, folder) => {
+        Some(dir) if !is_within(&path, dir) => {
             Err(format!("{} is outside of sandbox_path", path.display()))
         }
-        _ => Ok(pass.ask(Query::File(path))),
+        _ => Ok(pass.query(Query::File(path))),
     }
 }
 
 /// Returns whether `path` is inside `dir`, after resolving symlinks. For a missing file, checks its
 /// parent directory.
-fn is_within(path: &Path, folder: &Path) -> bool {
+fn is_within(path: &Path, dir: &Path) -> bool {
     let parent = || path.parent().map(Path::canonicalize)?.ok();
     let real = path.canonicalize().ok().or_else(parent);
-    let folder = folder.canonicalize().ok();
-    real.zip(folder)
-        .is_some_and(|(real, folder)| real.starts_with(folder))
+    let dir = dir.canonicalize().ok();
+    real.zip(dir)
+        .is_some_and(|(real, dir)| real.starts_with(dir))
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use gotmpl::Value;
 
-use super::functions::{self, ANY, Args, Called, Function, function, list, map, text};
+use super::functions::{self, ANY, Args, Function, FunctionResult, function, list, map, text};
 use super::json;
-use super::lists::{filtered, holds};
-use super::texts::{bounded, indented, shown};
-use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_INDENT_MAX, TEMPLATE_TURNS_MAX};
+use super::lists::{contains_value, filtered};
+use super::strings::{bounded, indented, to_strings};
+use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_INDENT_MAX, TEMPLATE_ITERATIONS_MAX};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(
@@ -21,7 +21,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
                 .from(1)
                 .iter()
                 .chain(args.0)
-                .find(|one| one.is_truthy())
+                .find(|item| item.is_truthy())
                 .unwrap_or(args.value(0))
                 .clone())
         },
@@ -40,7 +40,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
             Ok(args
                 .0
                 .iter()
-                .find(|one| one.is_truthy())
+                .find(|item| item.is_truthy())
                 .unwrap_or(&Value::Nil)
                 .clone())
         },
@@ -57,10 +57,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (0, ANY),
         "Wraps each value in double quotes.",
         |_, args| {
-            let quoted = args.0.iter().filter(|one| !matches!(one, Value::Nil));
+            let quoted = args.0.iter().filter(|item| !matches!(item, Value::Nil));
             bounded(
                 quoted
-                    .map(|one| json::write(&Value::from(one.to_string()), false, false))
+                    .map(|item| json::write(&Value::from(item.to_string()), false, false))
                     .collect::<Vec<_>>()
                     .join(" "),
             )
@@ -72,9 +72,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "Wraps each value in single quotes.",
         |_, args| {
             bounded(
-                shown(args.0)
+                to_strings(args.0)
                     .iter()
-                    .map(|one| format!("'{one}'"))
+                    .map(|item| format!("'{item}'"))
                     .collect::<Vec<_>>()
                     .join(" "),
             )
@@ -84,49 +84,49 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "sprig_upper",
         (1, 1),
         "Alias for `toUpper`.",
-        |pass, args| same(pass, args, "toUpper"),
+        |pass, args| delegate(pass, args, "toUpper"),
     ),
     function(
         "sprig_lower",
         (1, 1),
         "Alias for `toLower`.",
-        |pass, args| same(pass, args, "toLower"),
+        |pass, args| delegate(pass, args, "toLower"),
     ),
     function(
         "sprig_title",
         (1, 1),
         "Alias for `toTitle`.",
-        |pass, args| same(pass, args, "toTitle"),
+        |pass, args| delegate(pass, args, "toTitle"),
     ),
     function(
         "sprig_trim",
         (1, 1),
         "Alias for `trimSpace`.",
-        |pass, args| same(pass, args, "trimSpace"),
+        |pass, args| delegate(pass, args, "trimSpace"),
     ),
     function(
         "sprig_trimAll",
         (2, 2),
         "Alias for `trim`.",
-        |pass, args| same(pass, args, "trim"),
+        |pass, args| delegate(pass, args, "trim"),
     ),
     function(
         "sprig_trimPrefix",
         (2, 2),
         "Alias for `trimPrefix`.",
-        |pass, args| same(pass, args, "trimPrefix"),
+        |pass, args| delegate(pass, args, "trimPrefix"),
     ),
     function(
         "sprig_trimSuffix",
         (2, 2),
         "Alias for `trimSuffix`.",
-        |pass, args| same(pass, args, "trimSuffix"),
+        |pass, args| delegate(pass, args, "trimSuffix"),
     ),
     function(
         "sprig_replace",
         (3, 3),
         "Alias for `replaceAll`.",
-        |pass, args| same(pass, args, "replaceAll"),
+        |pass, args| delegate(pass, args, "replaceAll"),
     ),
     function(
         "sprig_contains",
@@ -179,7 +179,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "sprig_cat",
         (0, ANY),
         "Joins the values with spaces.",
-        |_, args| bounded(shown(args.0).join(" ")),
+        |_, args| bounded(to_strings(args.0).join(" ")),
     ),
     function(
         "sprig_indent",
@@ -198,8 +198,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "Like `sprig_indent`, with a leading newline.",
         |_, args| {
-            let by = " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?);
-            bounded(format!("\n{}", indented(&by, &args.text(1)?, true)))
+            let padding = " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?);
+            bounded(format!("\n{}", indented(&padding, &args.text(1)?, true)))
         },
     ),
     function(
@@ -209,13 +209,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
         |_, args| list(args.text(1)?.split(&*args.text(0)?).map(Value::from)),
     ),
     function("sprig_join", (2, 2), "Alias for `join`.", |pass, args| {
-        same(pass, args, "join")
+        delegate(pass, args, "join")
     }),
     function(
         "sprig_regexMatch",
         (2, 2),
         "Alias for `regexMatch`.",
-        |pass, args| same(pass, args, "regexMatch"),
+        |pass, args| delegate(pass, args, "regexMatch"),
     ),
     function(
         "sprig_list",
@@ -279,13 +279,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "Removes duplicate elements.",
         |_, args| {
-            let mut kept: Vec<Value> = Vec::new();
-            for one in args.list(0)? {
-                if !kept.contains(one) {
-                    kept.push(one.clone());
+            let mut unique: Vec<Value> = Vec::new();
+            for item in args.list(0)? {
+                if !unique.contains(item) {
+                    unique.push(item.clone());
                 }
             }
-            list(kept)
+            list(unique)
         },
     ),
     function(
@@ -293,7 +293,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "Sorts a list alphabetically.",
         |_, args| {
-            let mut texts = shown(args.list(0)?);
+            let mut texts = to_strings(args.list(0)?);
             texts.sort();
             list(texts.into_iter().map(Value::from))
         },
@@ -308,23 +308,23 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "sprig_has",
         (2, 2),
         "`.List | sprig_has \"a\"`: returns whether the list contains a value.",
-        |_, args| Ok(Value::Bool(holds(args.value(1), args.value(0)))),
+        |_, args| Ok(Value::Bool(contains_value(args.value(1), args.value(0)))),
     ),
     function(
         "sprig_without",
         (1, ANY),
         "`sprig_without .List \"a\"`: removes the given values.",
-        |_, args| filtered(args.list(0)?, |one| !args.from(1).contains(one)),
+        |_, args| filtered(args.list(0)?, |item| !args.from(1).contains(item)),
     ),
     function(
         "sprig_until",
         (1, 1),
         "`range sprig_until 3`: yields 0, 1, 2.",
         |_, args| {
-            let most = usize::try_from(TEMPLATE_TURNS_MAX).unwrap_or(usize::MAX);
+            let max = usize::try_from(TEMPLATE_ITERATIONS_MAX).unwrap_or(usize::MAX);
             list(
-                (0..args.count(0, most)?)
-                    .map(|one| Value::Int(i64::try_from(one).unwrap_or_default())),
+                (0..args.count(0, max)?)
+                    .map(|item| Value::Int(i64::try_from(item).unwrap_or_default())),
             )
         },
     ),
@@ -371,37 +371,37 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "sprig_pick",
         (1, ANY),
         "`sprig_pick .Map \"a\" \"b\"`: keeps only the given keys.",
-        |_, args| picked(args, true),
+        |_, args| select_keys(args, true),
     ),
     function(
         "sprig_omit",
         (1, ANY),
         "Removes the given keys from a map.",
-        |_, args| picked(args, false),
+        |_, args| select_keys(args, false),
     ),
     function(
         "sprig_toJson",
         (1, 1),
         "Alias for `toJSON`.",
-        |pass, args| same(pass, args, "toJSON"),
+        |pass, args| delegate(pass, args, "toJSON"),
     ),
     function(
         "sprig_toPrettyJson",
         (1, 1),
         "Alias for `toJSONPretty`.",
-        |pass, args| same(pass, args, "toJSONPretty"),
+        |pass, args| delegate(pass, args, "toJSONPretty"),
     ),
     function(
         "sprig_toRawJson",
         (1, 1),
         "Alias for `toUnescapedJSON`.",
-        |pass, args| same(pass, args, "toUnescapedJSON"),
+        |pass, args| delegate(pass, args, "toUnescapedJSON"),
     ),
     function(
         "sprig_fromJson",
         (1, 1),
         "Alias for `parseJSON`.",
-        |pass, args| same(pass, args, "parseJSON"),
+        |pass, args| delegate(pass, args, "parseJSON"),
     ),
     function(
         "sprig_toString",
@@ -443,31 +443,31 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "sprig_b64enc",
         (1, 1),
         "Alias for `base64Encode`.",
-        |pass, args| same(pass, args, "base64Encode"),
+        |pass, args| delegate(pass, args, "base64Encode"),
     ),
     function(
         "sprig_b64dec",
         (1, 1),
         "Alias for `base64Decode`.",
-        |pass, args| same(pass, args, "base64Decode"),
+        |pass, args| delegate(pass, args, "base64Decode"),
     ),
     function(
         "sprig_sha256sum",
         (1, 1),
         "Alias for `sha256Hex`.",
-        |pass, args| same(pass, args, "sha256Hex"),
+        |pass, args| delegate(pass, args, "sha256Hex"),
     ),
 ];
 
 /// Calls the equivalent Consul Template function.
-fn same(pass: &super::Pass, args: Args<'_>, name: &str) -> Called {
-    let function = functions::all().find(|one| one.name == name);
+fn delegate(pass: &super::RenderPass, args: Args<'_>, name: &str) -> FunctionResult {
+    let function = functions::all().find(|item| item.name == name);
     function.map_or(Ok(Value::Nil), |function| function.call(pass, args.0))
 }
 
-fn picked(args: Args<'_>, these: bool) -> Called {
-    let keys = shown(args.from(1));
-    let wanted = |key: &str| keys.iter().any(|one| one == key) == these;
+fn select_keys(args: Args<'_>, include: bool) -> FunctionResult {
+    let keys = to_strings(args.from(1));
+    let wanted = |key: &str| keys.iter().any(|item| item == key) == include;
     let entries = args.map(0)?.iter().filter(|(key, _)| wanted(key));
     map(entries.map(|(key, value)| (Arc::clone(key), value.clone())))
 }

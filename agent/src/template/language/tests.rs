@@ -9,17 +9,17 @@ use gotmpl::Value;
 use serde_json::json;
 use tenure_core::types::UnixMillis;
 
-use super::{Known, Pass, Program, Query, Rules, json};
+use super::{FetchedValues, Program, Query, RenderPass, TemplateOptions, json};
 
 fn conformance(file: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/conformance");
-    std::fs::read_to_string(folder.join(file)).unwrap()
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/conformance");
+    std::fs::read_to_string(dir.join(file)).unwrap()
 }
 
 /// Returns the value that a server with these secrets would return for `query`.
-fn answer(secrets: &BTreeMap<String, serde_json::Value>, query: &Query) -> Value {
+fn fake_fetch(secrets: &BTreeMap<String, serde_json::Value>, query: &Query) -> Value {
     let secret = |data| json!({"LeaseID": "", "LeaseDuration": 0, "Renewable": false, "Warnings": [], "Data": data});
-    let answer = match query {
+    let response = match query {
         Query::File(_) => json!("text of a file\n"),
         Query::List(_) => json!(secrets.keys().collect::<Vec<_>>()),
         Query::Write(path, _) if path == "sys/capabilities-self" => {
@@ -33,20 +33,20 @@ fn answer(secrets: &BTreeMap<String, serde_json::Value>, query: &Query) -> Value
             secret(json!({"data": secrets[name.unwrap()], "metadata": {"version": 1}}))
         }
     };
-    json::read(&answer)
+    json::read(&response)
 }
 
 /// Renders a template repeatedly until all its queries are resolved.
-fn render(text: &str, rules: &Rules) -> Result<Vec<u8>, String> {
+fn render(text: &str, rules: &TemplateOptions) -> Result<Vec<u8>, String> {
     let secrets = serde_json::from_str(&conformance("templates.json")).unwrap();
     let program = Program::parse("t", text, rules)?;
-    let mut known = Known::new();
+    let mut known = FetchedValues::new();
     loop {
         let now = UnixMillis::new(1_709_210_096_120);
-        let pass = Pass::new(Arc::new(known.clone()), now, rules.sandbox.clone());
+        let pass = RenderPass::new(Arc::new(known.clone()), now, rules.sandbox.clone());
         let rendered = program.render(&pass);
-        let asked = pass.asked();
-        let missing: Vec<_> = asked
+        let queries = pass.queries();
+        let missing: Vec<_> = queries
             .iter()
             .filter(|query| !known.contains_key(*query))
             .collect();
@@ -56,39 +56,39 @@ fn render(text: &str, rules: &Rules) -> Result<Vec<u8>, String> {
         known.extend(
             missing
                 .into_iter()
-                .map(|query| (query.clone(), answer(&secrets, query))),
+                .map(|query| (query.clone(), fake_fetch(&secrets, query))),
         );
     }
 }
 
 fn text(template: &str) -> Result<String, String> {
-    render(template, &Rules::default()).map(|text| String::from_utf8(text).unwrap())
+    render(template, &TemplateOptions::default()).map(|text| String::from_utf8(text).unwrap())
 }
 
 #[test]
-fn texts_are_those_of_openbao() {
+fn output_matches_openbao() {
     let cases = conformance("templates.txt");
     let mut wrong = Vec::new();
     let cases = cases.strip_suffix('\n').unwrap_or(&cases);
     for case in cases.split("\n=== ").skip(1) {
         let (name, rest) = case.split_once('\n').unwrap();
-        let (template, wanted) = rest.split_once("\n---\n").unwrap();
+        let (template, expected) = rest.split_once("\n---\n").unwrap();
         match text(template) {
-            Ok(text) if text == wanted => {}
-            other => wrong.push(format!("{name}\n  wanted {wanted:?}\n  got    {other:?}")),
+            Ok(text) if text == expected => {}
+            other => wrong.push(format!("{name}\n  wanted {expected:?}\n  got    {other:?}")),
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn names_are_looked_at_before_a_template_runs() {
-    let parsed = |text: &str, rules: &Rules| {
+fn function_names_are_checked_at_parse_time() {
+    let parsed = |text: &str, rules: &TemplateOptions| {
         Program::parse("app.tmpl", text, rules)
             .err()
             .unwrap_or_default()
     };
-    for (text, wanted) in [
+    for (text, expected) in [
         (
             "a\n{{ if false }}{{ nope }}{{ end }}",
             "template: app.tmpl:2: function \"nope\" is not defined",
@@ -104,12 +104,12 @@ fn names_are_looked_at_before_a_template_runs() {
         ("{{ scratch.Nope 1 }}", "\"scratch.Nope\" is not defined"),
         ("{{ toUpper", "unclosed action"),
     ] {
-        let error = parsed(text, &Rules::default());
-        assert!(error.contains(wanted), "{text}: {error}");
+        let error = parsed(text, &TemplateOptions::default());
+        assert!(error.contains(expected), "{text}: {error}");
     }
-    let denied = Rules {
+    let denied = TemplateOptions {
         denied: vec!["env".to_owned(), "scratch".to_owned()],
-        ..Rules::default()
+        ..TemplateOptions::default()
     };
     assert!(parsed("{{ env \"A\" }}", &denied).contains("denied"));
     assert!(parsed("{{ scratch.Get \"A\" }}", &denied).contains("denied"));
@@ -117,12 +117,12 @@ fn names_are_looked_at_before_a_template_runs() {
 }
 
 #[test]
-fn a_missing_key_is_an_error_where_that_is_wanted() {
+fn missing_key_is_an_error_in_strict_mode() {
     let template = "<<with secret \"secret/data/app\">>{{<< .Data.data.nope >>}}<<end>>";
-    let mut rules = Rules {
+    let mut rules = TemplateOptions {
         left: Some("<<".to_owned()),
         right: Some(">>".to_owned()),
-        ..Rules::default()
+        ..TemplateOptions::default()
     };
     assert_eq!(render(template, &rules).unwrap(), b"{{<no value>}}");
     rules.strict = true;
@@ -132,21 +132,24 @@ fn a_missing_key_is_an_error_where_that_is_wanted() {
 
 #[test]
 fn secrets_may_be_any_bytes() {
-    let rendered = render("{{ base64Decode \"/wD+gGE=\" }}", &Rules::default());
+    let rendered = render(
+        "{{ base64Decode \"/wD+gGE=\" }}",
+        &TemplateOptions::default(),
+    );
     assert_eq!(rendered.unwrap(), [0xff, 0, 0xfe, 0x80, b'a']);
 }
 
 #[test]
-fn files_are_read_within_the_sandbox_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    let inside = folder.path().join("inside");
+fn files_outside_the_sandbox_are_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let inside = dir.path().join("inside");
     std::fs::create_dir(&inside).unwrap();
-    std::fs::write(folder.path().join("outside"), "x").unwrap();
-    std::os::unix::fs::symlink(folder.path().join("outside"), inside.join("link")).unwrap();
+    std::fs::write(dir.path().join("outside"), "x").unwrap();
+    std::os::unix::fs::symlink(dir.path().join("outside"), inside.join("link")).unwrap();
     std::fs::write(inside.join("file"), "x").unwrap();
-    let rules = Rules {
+    let rules = TemplateOptions {
         sandbox: Some(inside.clone()),
-        ..Rules::default()
+        ..TemplateOptions::default()
     };
     let read = |path: PathBuf| render(&format!("{{{{ file {path:?} }}}}"), &rules).is_ok();
     assert!(read(inside.join("file")) && read(inside.join("not-there-yet")));
@@ -154,7 +157,7 @@ fn files_are_read_within_the_sandbox_alone() {
 }
 
 #[test]
-fn templates_end_somewhere() {
+fn runaway_templates_fail() {
     for template in [
         "{{ define \"x\" }}{{ executeTemplate \"x\" }}{{ end }}{{ executeTemplate \"x\" }}",
         "{{ define \"x\" }}{{ template \"x\" }}{{ end }}{{ template \"x\" }}",
@@ -171,7 +174,7 @@ fn templates_end_somewhere() {
 
 /// Argument values may be secrets, and errors are logged.
 #[test]
-fn errors_show_no_values() {
+fn errors_do_not_include_values() {
     for call in [
         "parseInt",
         "parseUint",

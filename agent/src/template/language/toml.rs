@@ -74,7 +74,8 @@ fn inline(value: &Value) -> String {
 }
 
 fn name(key: &str) -> String {
-    let plain = |one: char| one.is_ascii_alphanumeric() || matches!(one, '-' | '_');
+    let plain =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
     match !key.is_empty() && key.chars().all(plain) {
         true => key.to_owned(),
         false => quoted(key),

@@ -19,13 +19,13 @@ pub(super) fn write(value: &Value) -> String {
 }
 
 /// Writes a value, after a key if `after_key` is set. Nested content is indented by `indent`.
-fn node(out: &mut String, value: &Value, indent: usize, within: bool) {
+fn node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
     match value {
         Value::Map(map) if !map.is_empty() => {
             let mut entries: Vec<_> = map.iter().collect();
             entries.sort_by(|(one, _), (other, _)| natural(one, other));
             for (at, (key, value)) in entries.into_iter().enumerate() {
-                if within || at > 0 {
+                if after_key || at > 0 {
                     line(out, indent);
                 }
                 scalar(out, key, indent, true);
@@ -43,7 +43,7 @@ fn node(out: &mut String, value: &Value, indent: usize, within: bool) {
         }
         Value::List(list) if !list.is_empty() => {
             for (at, value) in list.iter().enumerate() {
-                if within || at > 0 {
+                if after_key || at > 0 {
                     line(out, indent);
                 }
                 out.push_str("- ");
@@ -72,13 +72,16 @@ fn line(out: &mut String, indent: usize) {
 }
 
 /// Matches strings that would parse as another type if unquoted.
-static OTHERS: LazyLock<Option<Regex>> = LazyLock::new(|| {
+static NON_STRING_SCALARS: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let words = "(?i:|~|null|true|false|yes|no|on|off|y|n|<<|[-+]?\\.inf|\\.nan)";
-    let whole = "[-+]?(?:0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+|[0-9][0-9_]*)";
+    let integer = "[-+]?(?:0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+|[0-9][0-9_]*)";
     let real = "[-+]?(?:\\.[0-9][0-9_]*|[0-9][0-9_]*(?:\\.[0-9_]*)?)(?:[eE][-+]?[0-9]+)?";
-    let sixties = "[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+(?:\\.[0-9_]*)?";
+    let sexagesimal = "[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+(?:\\.[0-9_]*)?";
     let time = "[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}(?:[Tt ].*)?";
-    Regex::new(&format!("^(?:{words}|{whole}|{real}|{sixties}|{time})$")).ok()
+    Regex::new(&format!(
+        "^(?:{words}|{integer}|{real}|{sexagesimal}|{time})$"
+    ))
+    .ok()
 });
 
 fn is_printable(one: char) -> bool {
@@ -87,7 +90,9 @@ fn is_printable(one: char) -> bool {
 }
 
 fn scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
-    let other = OTHERS.as_ref().is_some_and(|others| others.is_match(text));
+    let other = NON_STRING_SCALARS
+        .as_ref()
+        .is_some_and(|others| others.is_match(text));
     let (first, last) = (text.chars().next(), text.chars().next_back());
     let special = !text.chars().all(is_printable) || text.contains(" \n");
     if text.contains('\n') {
@@ -99,7 +104,7 @@ fn scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
         double_quoted(out, text, indent, is_key);
     } else {
         let spaces = first == Some(' ') || last == Some(' ');
-        let quote = spaces || is_indicating(text);
+        let quote = spaces || has_indicators(text);
         let text = match quote {
             true => format!("'{}'", text.replace('\'', "''")),
             false => text.to_owned(),
@@ -109,7 +114,7 @@ fn scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
 }
 
 /// Returns whether a string contains YAML indicators, and so needs quotes.
-fn is_indicating(text: &str) -> bool {
+fn has_indicators(text: &str) -> bool {
     let space_at = |at: usize| {
         text.get(at..)
             .is_none_or(|rest| rest.is_empty() || rest.starts_with(' '))
@@ -128,8 +133,9 @@ fn folded(out: &mut String, text: &str, indent: usize, is_key: bool) {
     let mut rest = text.chars().peekable();
     let mut before = ' ';
     while let Some(one) = rest.next() {
-        let alone = one == ' ' && before != ' ' && rest.peek().is_some_and(|next| *next != ' ');
-        match alone && !is_key && column > COLUMNS {
+        let is_single_space =
+            one == ' ' && before != ' ' && rest.peek().is_some_and(|next| *next != ' ');
+        match is_single_space && !is_key && column > COLUMNS {
             true => {
                 line(out, indent + 2);
                 column = indent + 2;

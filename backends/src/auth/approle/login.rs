@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use tenure_core::{
-    refusal::Refusal,
-    token::{Precondition, TokenError},
+    request_error::RequestError,
+    token::{TokenError, TokenPrecondition},
     types::{Meta, PolicySet, Secret},
 };
 
 use super::{
-    role::{self, Role, RoleId},
+    role::{self, Role, RoleIdEntry},
     secret_id::{SecretId, accessor, role_name},
 };
 use crate::{
@@ -44,63 +44,66 @@ struct Renewal {
     role_created_ms: u64,
 }
 
-pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role_id = request.text(&ROLE_ID)?.unwrap_or_default();
     let role_id = role_id.trim();
     if role_id.is_empty() {
-        return Err(Refusal::argument(ROLE_ID.name, "this field is required"));
+        return Err(RequestError::argument(
+            ROLE_ID.name,
+            "this field is required",
+        ));
     }
     let secret_id = request.secret(&SECRET_ID)?;
     let secret_id = secret_id.unwrap_or_else(|| Secret::new(String::new()));
-    let (of, exists) = RoleId::find(request, role_id)?;
-    request.claim(role_id, &of.role, exists)?;
-    let accessor = accessor(of.key.expose(), &secret_id);
-    let known = request.get_live::<SecretId>((&of.role, &accessor))?;
-    let is_proven = of.is_open || known.is_some();
-    let role = match is_proven {
-        true => request.get::<Role>(&of.role)?,
+    let (entry, exists) = RoleIdEntry::find(request, role_id)?;
+    request.claim(role_id, &entry.role, exists)?;
+    let accessor = accessor(entry.key.expose(), &secret_id);
+    let secret_record = request.get_live::<SecretId>((&entry.role, &accessor))?;
+    let is_verified = entry.skips_secret_id || secret_record.is_some();
+    let role = match is_verified {
+        true => request.get::<Role>(&entry.role)?,
         false => None,
     };
     let role = role.ok_or(TokenError::WrongCredentials)?;
-    let known = known.filter(|_| !of.is_open);
-    let mut terms = role.token.terms()?;
+    let secret_record = secret_record.filter(|_| !entry.skips_secret_id);
+    let mut params = role.token.to_params()?;
     // A client may log in on behalf of another machine, so the token's CIDR blocks do not restrict
     // the login.
-    terms.given_anywhere = true;
+    params.login_from_any_address = true;
     let bounds = role.bound_cidrs()?;
-    let mut is_near = bounds.admit(request.context.remote);
+    let mut is_address_allowed = bounds.allows(request.context.remote);
     let mut metadata = BTreeMap::new();
-    if let Some(known) = &known {
-        let own = role::networks(&known.cidrs)?;
-        let of_token = role::networks(&known.token_cidrs)?;
+    if let Some(secret_record) = &secret_record {
+        let secret_cidrs = role::networks(&secret_record.cidrs)?;
+        let token_cidrs = role::networks(&secret_record.token_cidrs)?;
         // The role's CIDR blocks may have been narrowed since the secret ID was created.
-        is_near &= own.admit(request.context.remote)
-            && role::is_within(&own, &bounds)
-            && role::is_within(&of_token, &terms.bound_cidrs);
-        if !of_token.is_empty() {
-            terms.bound_cidrs = of_token;
+        is_address_allowed &= secret_cidrs.allows(request.context.remote)
+            && role::is_within(&secret_cidrs, &bounds)
+            && role::is_within(&token_cidrs, &params.bound_cidrs);
+        if !token_cidrs.is_empty() {
+            params.bound_cidrs = token_cidrs;
         }
-        metadata.clone_from(&known.metadata);
+        metadata.clone_from(&secret_record.metadata);
     }
-    if !is_near {
+    if !is_address_allowed {
         return Err(TokenError::WrongCredentials.into());
     }
-    metadata.extend([role_name(&of.role)]);
-    terms.meta = Meta::new(metadata).map_err(|error| Refusal::argument("metadata", error))?;
-    terms.alias_meta = terms.meta.clone();
-    if let Some(known) = known {
-        spend(request, (&of.role, &accessor), known)?;
+    metadata.extend([role_name(&entry.role)]);
+    params.meta = Meta::new(metadata).map_err(|error| RequestError::argument("metadata", error))?;
+    params.alias_meta = params.meta.clone();
+    if let Some(secret_record) = secret_record {
+        consume_use(request, (&entry.role, &accessor), secret_record)?;
     }
-    let policies = terms.policies.iter().map(|name| name.as_str().to_owned());
+    let policies = params.policies.iter().map(|name| name.as_str().to_owned());
     let renewal = Renewal {
         policies: policies.collect(),
         role_created_ms: role.created_ms,
-        role: of.role,
+        role: entry.role,
     };
     Ok(Reply {
         login: Some(Login {
             alias: role_id.to_owned(),
-            terms,
+            token_params: params,
             renewal: renewal.encode_to_vec(),
         }),
         ..Reply::default()
@@ -109,31 +112,35 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 /// Consumes one use of a secret ID. This shares the transaction that creates the token, so tokens
 /// never outnumber uses.
-fn spend(request: &mut Request<'_>, at: (&str, &str), mut known: SecretId) -> Result<(), Refusal> {
-    match known.uses_left {
+fn consume_use(
+    request: &mut Request<'_>,
+    name: (&str, &str),
+    mut secret_record: SecretId,
+) -> Result<(), RequestError> {
+    match secret_record.uses_left {
         0 => Ok(()),
-        1 => request.delete_ending(at, &known),
+        1 => request.delete_expiring(name, &secret_record),
         uses => {
-            known.uses_left = uses - 1;
-            known.updated_ms = request.context.now.get();
-            request.put(at, &known)
+            secret_record.uses_left = uses - 1;
+            secret_record.updated_ms = request.context.now.get();
+            request.put(name, &secret_record)
         }
     }
 }
 
 /// Renews a token with the role's current TTL settings.
-pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
-    let gone = || TokenError::from(Precondition::NoLogin);
-    let renewal = Renewal::decode(renewal).map_err(|_| gone())?;
+pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
+    let not_renewable = || TokenError::from(TokenPrecondition::NoLogin);
+    let renewal = Renewal::decode(renewal).map_err(|_| not_renewable())?;
     let role = request.get::<Role>(&renewal.role)?;
     let role = role.filter(|role| role.created_ms == renewal.role_created_ms);
-    let role = role.ok_or_else(gone)?;
-    let mut terms = role.token.terms()?;
+    let role = role.ok_or_else(not_renewable)?;
+    let mut params = role.token.to_params()?;
     let policies = PolicySet::parse(renewal.policies.iter().map(String::as_str));
-    terms.policies = policies.map_err(|_| gone())?;
+    params.policies = policies.map_err(|_| not_renewable())?;
     Ok(Login {
         alias: role.role_id,
-        terms,
+        token_params: params,
         renewal: renewal.encode_to_vec(),
     })
 }

@@ -2,27 +2,27 @@
 //! case-insensitive.
 
 mod login;
-mod part;
 mod role;
 mod secret_id;
+mod setting;
 
 #[cfg(test)]
 mod tests;
 
 use self::{
-    part::{read as reads, reset as resets, write as writes},
-    secret_id::{ACCESSOR, CHOSEN, GIVEN, KNOWN},
+    secret_id::{ACCESSOR, CUSTOM_FIELDS, GENERATE_FIELDS, LOOKUP_FIELDS},
+    setting::{read as reads, reset as resets, write as writes},
 };
 use crate::{
     auth::token_fields,
-    backend::{Backend, Caller, Endpoint, Kind, Logins, Verb},
+    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     refusals::{NO_SUCH_PATH, wrong_credentials},
 };
 
 /// The auth method.
 pub static BACKEND: Backend = Backend {
     name: "approle",
-    kind: Kind::Auth,
+    kind: MountKind::Auth,
     version: None,
     built_in: false,
     help: "Authenticates machines with a role ID and one of the role's secret IDs. A secret \
@@ -31,12 +31,7 @@ pub static BACKEND: Backend = Backend {
          role ID is locked for 15 minutes for all of its secret IDs; `user_lockout_config` \
          changes this.",
     endpoints: &[
-        Endpoint::new(
-            Verb::List,
-            "role",
-            role::list,
-            "List all roles.",
-        ),
+        Endpoint::new(Verb::List, "role", role::list, "List all roles."),
         Endpoint::new(
             Verb::Read,
             "role/{role_name}",
@@ -44,7 +39,7 @@ pub static BACKEND: Backend = Backend {
             "Read a role, without its role ID.",
         ),
         Endpoint {
-            fields: &token_fields::behind::<{ role::FIELDS.len() + token_fields::COUNT }>(
+            fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
                 &role::FIELDS,
             ),
             exists: Some(role::exists),
@@ -106,7 +101,7 @@ pub static BACKEND: Backend = Backend {
             "List the accessors of a role's secret IDs.",
         ),
         Endpoint {
-            fields: &GIVEN,
+            fields: &GENERATE_FIELDS,
             ..Endpoint::new(
                 Verb::Write,
                 "role/{role_name}/secret-id",
@@ -115,16 +110,16 @@ pub static BACKEND: Backend = Backend {
             )
         },
         Endpoint {
-            fields: &CHOSEN,
+            fields: &CUSTOM_FIELDS,
             ..Endpoint::new(
                 Verb::Write,
                 "role/{role_name}/custom-secret-id",
-                secret_id::take,
+                secret_id::register_custom,
                 "Register a custom secret ID.",
             )
         },
         Endpoint {
-            fields: &KNOWN,
+            fields: &LOOKUP_FIELDS,
             ..Endpoint::new(
                 Verb::Write,
                 "role/{role_name}/secret-id/lookup",
@@ -133,7 +128,7 @@ pub static BACKEND: Backend = Backend {
             )
         },
         Endpoint {
-            fields: &KNOWN,
+            fields: &LOOKUP_FIELDS,
             ..Endpoint::new(
                 Verb::Write,
                 "role/{role_name}/secret-id/destroy",
@@ -167,15 +162,20 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: &login::FIELDS,
-            caller: Caller::Anybody,
-            ..Endpoint::new(Verb::Write, "login", login::log_in, "Log in and receive a token.")
+            caller: EndpointAuth::Unauthenticated,
+            ..Endpoint::new(
+                Verb::Write,
+                "login",
+                login::log_in,
+                "Log in and receive a token.",
+            )
         },
     ],
     no_such_path: NO_SUCH_PATH,
-    logins: Some(Logins {
+    logins: Some(LoginSupport {
         case_insensitive: false,
         renew: login::renew,
         refusal: wrong_credentials("invalid role or secret ID"),
     }),
-    periodic: Some(secret_id::clear_ended),
+    periodic: Some(secret_id::delete_expired),
 };

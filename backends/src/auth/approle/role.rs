@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tenure_core::{
     random::array,
-    refusal::Refusal,
+    request_error::RequestError,
     types::{
         Cidrs,
         limits::{ENTITY_NAME_BYTES_MAX, META_VALUE_BYTES_MAX},
@@ -107,66 +107,66 @@ impl Record for Role {
 /// The index entry for a role ID. It holds only what a login needs to verify a secret ID.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
-pub(super) struct RoleId {
+pub(super) struct RoleIdEntry {
     #[prost(string, tag = "1")]
     pub role: String,
     #[prost(message, required, tag = "2")]
     pub key: SecretBytes,
     /// Whether the role allows logins without a secret ID.
     #[prost(bool, tag = "3")]
-    pub is_open: bool,
+    pub skips_secret_id: bool,
 }
 
-impl Record for RoleId {
+impl Record for RoleIdEntry {
     const KIND: u8 = 1;
 }
 
-impl RoleId {
+impl RoleIdEntry {
     /// The name of a decoy entry that belongs to no role. Role IDs are never empty.
-    const OF_NOBODY: &str = "";
+    const DECOY_NAME: &str = "";
     /// A name that is never stored. Role IDs contain no control characters.
-    const NONE: &str = "\n";
+    const ABSENT_NAME: &str = "\n";
 
     /// Returns the entry for a role ID, or the decoy, and whether the role exists. Either way, one
     /// lookup hits and one misses, so timing does not reveal the result.
-    pub fn find(scope: &Scope<'_>, role_id: &str) -> Result<(Self, bool), Refusal> {
+    pub fn find(scope: &Scope<'_>, role_id: &str) -> Result<(Self, bool), RequestError> {
         let found = scope.get::<Self>(role_id)?;
         let exists = found.is_some();
         let other = match exists {
-            true => Self::NONE,
-            false => Self::OF_NOBODY,
+            true => Self::ABSENT_NAME,
+            false => Self::DECOY_NAME,
         };
         let other = scope.get::<Self>(other)?;
-        Ok((found.or(other).unwrap_or_else(Self::of_nobody), exists))
+        Ok((found.or(other).unwrap_or_else(Self::decoy), exists))
     }
 
-    fn of_nobody() -> Self {
+    fn decoy() -> Self {
         Self {
             role: String::new(),
             key: SecretBytes::new(vec![0; KEY_BYTES]),
-            is_open: false,
+            skips_secret_id: false,
         }
     }
 
     /// Stores the decoy entry, if it does not exist yet.
-    fn hide(request: &mut Request<'_>) -> Result<(), Refusal> {
-        match request.get::<Self>(Self::OF_NOBODY)? {
+    fn ensure_decoy(request: &mut Request<'_>) -> Result<(), RequestError> {
+        match request.get::<Self>(Self::DECOY_NAME)? {
             Some(_) => Ok(()),
-            None => request.put(Self::OF_NOBODY, &Self::of_nobody()),
+            None => request.put(Self::DECOY_NAME, &Self::decoy()),
         }
     }
 }
 
 /// Parses the CIDR blocks of a record.
-pub(super) fn networks(texts: &[String]) -> Result<Cidrs, Refusal> {
+pub(super) fn networks(texts: &[String]) -> Result<Cidrs, RequestError> {
     let networks = Cidrs::parse(texts.iter().map(String::as_str));
-    networks.map_err(|error| Refusal::argument(BOUND_CIDRS[0].name, error))
+    networks.map_err(|error| RequestError::argument(BOUND_CIDRS[0].name, error))
 }
 
 /// Returns whether a secret ID's CIDR blocks lie within its role's. An empty list inherits the
 /// role's blocks.
-pub(super) fn is_within(own: &Cidrs, of_role: &Cidrs) -> bool {
-    own.is_empty() || of_role.cover(own)
+pub(super) fn is_within(secret_cidrs: &Cidrs, role_cidrs: &Cidrs) -> bool {
+    secret_cidrs.is_empty() || role_cidrs.covers(secret_cidrs)
 }
 
 impl Role {
@@ -185,13 +185,13 @@ impl Role {
     }
 
     /// Returns the CIDR blocks from which clients can log in.
-    pub fn bound_cidrs(&self) -> Result<Cidrs, Refusal> {
+    pub fn bound_cidrs(&self) -> Result<Cidrs, RequestError> {
         networks(&self.bound_cidrs)
     }
 
     /// Updates the fields that the request contains. Omitted fields keep their values.
-    pub fn change(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
-        self.token.change(request)?;
+    pub fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
+        self.token.update(request)?;
         if let Some(id) = request.text(&ROLE_ID)? {
             self.role_id = id.trim().to_owned();
         }
@@ -200,8 +200,9 @@ impl Role {
                 || !(1..=ENTITY_NAME_BYTES_MAX).contains(&self.role_id.len())
                 || self.role_id.chars().any(char::is_control))
         {
-            let problem = format!("must be 1 to {ENTITY_NAME_BYTES_MAX} bytes, without control characters");
-            return Err(Refusal::argument(ROLE_ID.name, problem));
+            let problem =
+                format!("must be 1 to {ENTITY_NAME_BYTES_MAX} bytes, without control characters");
+            return Err(RequestError::argument(ROLE_ID.name, problem));
         }
         if let Some(bind) = request.boolean(&BIND_SECRET_ID)? {
             self.bind_secret_id = bind;
@@ -209,7 +210,7 @@ impl Role {
         // The current field name takes precedence over the deprecated one.
         for field in BOUND_CIDRS.iter().rev() {
             if let Some(networks) = request.networks(field)? {
-                self.bound_cidrs = networks.texts().collect();
+                self.bound_cidrs = networks.to_strings().collect();
             }
         }
         if let Some(uses) = request.number(&NUM_USES)? {
@@ -222,8 +223,8 @@ impl Role {
     }
 
     /// Returns the role as it appears in a read response.
-    pub fn shown(&self) -> Value {
-        let mut shown = self.token.shown();
+    pub fn to_json(&self) -> Value {
+        let mut data = self.token.to_json();
         for (field, value) in [
             (&BIND_SECRET_ID, json!(self.bind_secret_id)),
             (&BOUND_CIDRS[0], json!(self.bound_cidrs)),
@@ -231,9 +232,9 @@ impl Role {
             (&TTL, json!(self.secret_id_ttl_s)),
             (&LOCAL_SECRET_IDS, json!(self.local_secret_ids)),
         ] {
-            shown[field.name] = value;
+            data[field.name] = value;
         }
-        shown
+        data
     }
 
     /// Writes the role and its role ID entry. `old_role_id` is the role ID before the update.
@@ -241,28 +242,32 @@ impl Role {
         &self,
         request: &mut Request<'_>,
         name: &str,
-        before: Option<&str>,
-    ) -> Result<Reply, Refusal> {
-        let is_bound = !self.bound_cidrs.is_empty() || !self.token.terms()?.bound_cidrs.is_empty();
+        old_role_id: Option<&str>,
+    ) -> Result<Reply, RequestError> {
+        let is_bound =
+            !self.bound_cidrs.is_empty() || !self.token.to_params()?.bound_cidrs.is_empty();
         if !self.bind_secret_id && !is_bound {
             let problem = "at least one constraint should be enabled on the role: a role without \
                  secret IDs must have bound CIDR blocks";
-            return Err(Refusal::argument(BIND_SECRET_ID.name, problem));
+            return Err(RequestError::argument(BIND_SECRET_ID.name, problem));
         }
-        let other = request.get::<RoleId>(&self.role_id)?;
+        let other = request.get::<RoleIdEntry>(&self.role_id)?;
         if other.is_some_and(|other| other.role != name) {
-            return Err(Refusal::argument(ROLE_ID.name, "role_id already in use"));
+            return Err(RequestError::argument(
+                ROLE_ID.name,
+                "role_id already in use",
+            ));
         }
-        if let Some(before) = before.filter(|before| *before != self.role_id) {
-            request.delete::<RoleId>(before);
+        if let Some(old_role_id) = old_role_id.filter(|old_role_id| *old_role_id != self.role_id) {
+            request.delete::<RoleIdEntry>(old_role_id);
         }
-        let id = RoleId {
+        let id = RoleIdEntry {
             role: name.to_owned(),
             key: self.key.clone(),
-            is_open: !self.bind_secret_id,
+            skips_secret_id: !self.bind_secret_id,
         };
         request.put(&self.role_id, &id)?;
-        RoleId::hide(request)?;
+        RoleIdEntry::ensure_decoy(request)?;
         request.put(name, self)?;
         Ok(Reply::default())
     }
@@ -272,46 +277,46 @@ pub(super) fn name(scope: &Scope<'_>) -> String {
     scope.segment("role_name").to_lowercase()
 }
 
-pub(super) fn find(scope: &Scope<'_>) -> Result<Option<Role>, Refusal> {
+pub(super) fn find(scope: &Scope<'_>) -> Result<Option<Role>, RequestError> {
     scope.get(&name(scope))
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(find(scope)?.is_some())
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Role>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = find(request)?.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(role.shown().to_string()))
+    Ok(Reply::json(role.to_json().to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (name, found) = (name(request), find(request)?);
     let local = request.boolean(&LOCAL_SECRET_IDS)?;
     if found.is_some() && local.is_some() {
         let problem = "can only be set when the role is created";
-        return Err(Refusal::argument(LOCAL_SECRET_IDS.name, problem));
+        return Err(RequestError::argument(LOCAL_SECRET_IDS.name, problem));
     }
     if name.len() > META_VALUE_BYTES_MAX {
         // The role name must fit in token metadata.
-        return Err(Refusal::argument("role_name", "is too long"));
+        return Err(RequestError::argument("role_name", "is too long"));
     }
-    let before = found.as_ref().map(|role| role.role_id.clone());
+    let old_role_id = found.as_ref().map(|role| role.role_id.clone());
     let mut role = found.unwrap_or_else(|| Role::new(request));
-    role.change(request)?;
+    role.update(request)?;
     role.local_secret_ids |= local.unwrap_or(false);
-    role.save(request, &name, before.as_deref())
+    role.save(request, &name, old_role_id.as_deref())
 }
 
 /// Deletes a role and, in the same transaction, all of its secret IDs.
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = name(request);
     if let Some(role) = find(request)? {
-        request.delete::<RoleId>(&role.role_id);
+        request.delete::<RoleIdEntry>(&role.role_id);
         request.delete_group::<SecretId>(&name);
         request.delete::<Role>(&name);
     }

@@ -8,14 +8,14 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::json;
 use tenure_core::{
     random::array,
-    refusal::Refusal,
+    request_error::RequestError,
     types::{Cidrs, Meta, Secret, Ttl, UnixMillis, limits::PAGE_ROWS_MAX},
 };
 
 use super::role::{self, Role};
 use crate::{
     backend::Reply,
-    ending::Ending,
+    expiring::Expiring,
     fields::{Field, FieldKind},
     json::{inner_object, string, time},
     limits::SECRET_ID_BYTES_MAX,
@@ -56,9 +56,10 @@ const TTL: Field = Field::new(
 );
 
 /// The fields for generating a secret ID.
-pub(super) const GIVEN: [Field; 5] = [METADATA, CIDR_LIST, TOKEN_BOUND_CIDRS, NUM_USES, TTL];
+pub(super) const GENERATE_FIELDS: [Field; 5] =
+    [METADATA, CIDR_LIST, TOKEN_BOUND_CIDRS, NUM_USES, TTL];
 /// The fields for registering a custom secret ID.
-pub(super) const CHOSEN: [Field; 6] = [
+pub(super) const CUSTOM_FIELDS: [Field; 6] = [
     SECRET_ID.required(),
     METADATA,
     CIDR_LIST,
@@ -67,7 +68,7 @@ pub(super) const CHOSEN: [Field; 6] = [
     TTL,
 ];
 /// The field that identifies an existing secret ID.
-pub(super) const KNOWN: [Field; 1] = [SECRET_ID.required()];
+pub(super) const LOOKUP_FIELDS: [Field; 1] = [SECRET_ID.required()];
 /// The field that identifies a secret ID by its accessor.
 pub(super) const ACCESSOR: [Field; 1] = [Field::new(
     "secret_id_accessor",
@@ -101,8 +102,8 @@ impl Record for SecretId {
     const KIND: u8 = 2;
 }
 
-impl Ending for SecretId {
-    fn ends(&self) -> Option<UnixMillis> {
+impl Expiring for SecretId {
+    fn expires_at(&self) -> Option<UnixMillis> {
         let ttl = Ttl::from_seconds(self.ttl_s)
             .ok()
             .filter(|ttl| !ttl.is_zero());
@@ -129,45 +130,48 @@ pub(super) fn accessor(key: &[u8], secret_id: &Secret<String>) -> String {
     uuid(bytes)
 }
 
-fn known_role(request: &Request<'_>) -> Result<Role, Refusal> {
+fn require_role(request: &Request<'_>) -> Result<Role, RequestError> {
     role::find(request)?.ok_or(NOT_FOUND)
 }
 
 /// Returns the accessor of the secret ID in the request.
-fn accessor_of(request: &Request<'_>) -> Result<String, Refusal> {
-    let role = known_role(request)?;
+fn accessor_from_secret_id(request: &Request<'_>) -> Result<String, RequestError> {
+    let role = require_role(request)?;
     let secret_id = request.secret(&SECRET_ID)?;
     let secret_id = secret_id.filter(|id| !id.expose().trim().is_empty());
-    let secret_id = secret_id.ok_or_else(|| Refusal::argument(SECRET_ID.name, "this field is required"))?;
+    let secret_id = secret_id
+        .ok_or_else(|| RequestError::argument(SECRET_ID.name, "this field is required"))?;
     Ok(accessor(role.key.expose(), &secret_id))
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    known_role(request)?;
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    require_role(request)?;
     request.list_live::<SecretId>(&role::name(request))
 }
 
-pub(super) fn issue(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let secret_id = Secret::new(uuid(array(request.random)));
     register(request, &secret_id)
 }
 
-pub(super) fn take(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let wrong = |problem: &str| Refusal::argument(SECRET_ID.name, problem);
+pub(super) fn register_custom(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let invalid = |problem: &str| RequestError::argument(SECRET_ID.name, problem);
     let secret_id = request
         .secret(&SECRET_ID)?
-        .ok_or_else(|| wrong("this field is required"))?;
+        .ok_or_else(|| invalid("this field is required"))?;
     match secret_id.expose().trim().len() {
-        0 => Err(wrong("this field is required")),
+        0 => Err(invalid("this field is required")),
         1..=SECRET_ID_BYTES_MAX => register(request, &secret_id),
-        _ => Err(wrong(&format!("must be at most {SECRET_ID_BYTES_MAX} bytes"))),
+        _ => Err(invalid(&format!(
+            "must be at most {SECRET_ID_BYTES_MAX} bytes"
+        ))),
     }
 }
 
-fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Reply, Refusal> {
-    let (name, role) = (role::name(request), known_role(request)?);
+fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Reply, RequestError> {
+    let (name, role) = (role::name(request), require_role(request)?);
     if !role.bind_secret_id {
-        return Err(Refusal::invalid(
+        return Err(RequestError::invalid(
             "bind_secret_id is not set on the role, so it does not use secret IDs",
         ));
     }
@@ -176,7 +180,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
         match role::is_within(&networks, outer) {
             // Stored as written: Terraform replaces a secret ID whose networks read back differently.
             true => Ok(request.texts(field)?.unwrap_or_default()),
-            false => Err(Refusal::argument(
+            false => Err(RequestError::argument(
                 field.name,
                 "must be a subset of the role's CIDR blocks",
             )),
@@ -190,73 +194,73 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
         updated_ms: now,
         metadata: metadata(&request.text(&METADATA)?.unwrap_or_default(), &name)?,
         cidrs: within(&CIDR_LIST, &role.bound_cidrs()?)?,
-        token_cidrs: within(&TOKEN_BOUND_CIDRS, &role.token.terms()?.bound_cidrs)?,
+        token_cidrs: within(&TOKEN_BOUND_CIDRS, &role.token.to_params()?.bound_cidrs)?,
     };
     let accessor = accessor(role.key.expose(), secret_id);
     let at = (name.as_str(), accessor.as_str());
     if request.get_live::<SecretId>(at)?.is_some() {
-        return Err(Refusal::argument(
+        return Err(RequestError::argument(
             SECRET_ID.name,
             "is already registered",
         ));
     }
-    request.put_ending(at, &record)?;
-    let made = json!({
+    request.put_expiring(at, &record)?;
+    let data = json!({
         "secret_id": secret_id.expose(),
         "secret_id_accessor": accessor,
         "secret_id_num_uses": record.uses_left,
         "secret_id_ttl": record.ttl_s,
     });
-    Ok(Reply::json(made.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
 /// Returns the use limit of a new secret ID.
-fn uses(request: &Request<'_>, role: &Role) -> Result<u64, Refusal> {
-    let most = role.secret_id_uses;
+fn uses(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
+    let limit = role.secret_id_uses;
     match request.number(&NUM_USES)? {
-        None => Ok(most),
-        Some(uses) if most == 0 || (1..=most).contains(&uses) => Ok(uses),
+        None => Ok(limit),
+        Some(uses) if limit == 0 || (1..=limit).contains(&uses) => Ok(uses),
         Some(_) => {
             let problem = "must not exceed the role's secret_id_num_uses";
-            Err(Refusal::argument(NUM_USES.name, problem))
+            Err(RequestError::argument(NUM_USES.name, problem))
         }
     }
 }
 
 /// Returns the TTL of a new secret ID in seconds, capped at the mount's maximum TTL.
-fn ttl(request: &Request<'_>, role: &Role) -> Result<u64, Refusal> {
-    let most = role.secret_id_ttl_s;
-    let asked = match request.duration(&TTL)?.map(Ttl::as_seconds) {
-        None => most,
-        Some(ttl) if most == 0 || (1..=most).contains(&ttl) => ttl,
+fn ttl(request: &Request<'_>, role: &Role) -> Result<u64, RequestError> {
+    let limit = role.secret_id_ttl_s;
+    let requested = match request.duration(&TTL)?.map(Ttl::as_seconds) {
+        None => limit,
+        Some(ttl) if limit == 0 || (1..=limit).contains(&ttl) => ttl,
         Some(_) => {
             let problem = "must not exceed the role's secret_id_ttl";
-            return Err(Refusal::argument(TTL.name, problem));
+            return Err(RequestError::argument(TTL.name, problem));
         }
     };
-    let bounds = request.mount.bounds(request.context.ttl);
-    Ok(asked.min(bounds.max_ttl().as_seconds()))
+    let bounds = request.mount.effective_ttls(request.context.ttl);
+    Ok(requested.min(bounds.max_ttl().as_seconds()))
 }
 
 /// Parses metadata as OpenBao does: a JSON object or comma-separated `key=value` pairs, optionally
 /// base64-encoded.
-fn metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, Refusal> {
-    let wrong = || {
+fn metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, RequestError> {
+    let invalid = || {
         let problem = "must be a string that contains a JSON object of strings, or comma-separated \
              key=value pairs";
-        Refusal::argument(METADATA.name, problem)
+        RequestError::argument(METADATA.name, problem)
     };
     let decoded = STANDARD.decode(text.trim()).ok();
     let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
     let text = decoded.as_deref().unwrap_or(text).trim();
     let entries = match text.is_empty() {
         true => Some(BTreeMap::new()),
-        false => objects(text).or_else(|| pairs(text)),
+        false => parse_json_object(text).or_else(|| parse_pairs(text)),
     };
-    let entries = entries.ok_or_else(wrong)?;
+    let entries = entries.ok_or_else(invalid)?;
     // A token's metadata also includes the role name, which counts against the limits.
     let meta = Meta::new(entries.clone().into_iter().chain([role_name(role)]));
-    meta.map_err(|error| Refusal::argument(METADATA.name, error))?;
+    meta.map_err(|error| RequestError::argument(METADATA.name, error))?;
     Ok(entries)
 }
 
@@ -265,33 +269,33 @@ pub(super) fn role_name(role: &str) -> (String, String) {
     ("role_name".to_owned(), role.to_owned())
 }
 
-fn objects(text: &str) -> Option<BTreeMap<String, String>> {
+fn parse_json_object(text: &str) -> Option<BTreeMap<String, String>> {
     let entries = inner_object(text)?.into_iter();
     let entries = entries.map(|(name, value)| Some((name, string(value)?.into_owned())));
     entries.collect()
 }
 
-fn pairs(text: &str) -> Option<BTreeMap<String, String>> {
+fn parse_pairs(text: &str) -> Option<BTreeMap<String, String>> {
     let pairs = text
         .split(',')
         .map(str::trim)
         .filter(|pair| !pair.is_empty());
     let pairs = pairs.map(|pair| {
         let (name, value) = pair.split_once('=')?;
-        let is_one = !name.trim().is_empty() && !value.contains('=');
-        is_one.then(|| (name.trim().to_owned(), value.trim().to_owned()))
+        let is_valid = !name.trim().is_empty() && !value.contains('=');
+        is_valid.then(|| (name.trim().to_owned(), value.trim().to_owned()))
     });
     pairs.collect()
 }
 
 /// Returns the lookup response for a secret ID.
-fn shown(accessor: &str, record: &SecretId) -> Reply {
+fn lookup_reply(accessor: &str, record: &SecretId) -> Reply {
     let at = |ms| time(UnixMillis::new(ms));
-    let shown = json!({
+    let data = json!({
         "cidr_list": record.cidrs,
         "creation_time": at(record.created_ms),
         // Go's zero time means that there is no expiry.
-        "expiration_time": record.ends().map_or("0001-01-01T00:00:00Z".to_owned(), time),
+        "expiration_time": record.expires_at().map_or("0001-01-01T00:00:00Z".to_owned(), time),
         "last_updated_time": at(record.updated_ms),
         "metadata": record.metadata,
         "secret_id_accessor": accessor,
@@ -299,62 +303,65 @@ fn shown(accessor: &str, record: &SecretId) -> Reply {
         "secret_id_ttl": record.ttl_s,
         "token_bound_cidrs": record.token_cidrs,
     });
-    Reply::json(shown.to_string())
+    Reply::json(data.to_string())
 }
 
-pub(super) fn look_up(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let accessor = accessor_of(request)?;
+pub(super) fn look_up(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let accessor = accessor_from_secret_id(request)?;
     let found = request.get_live::<SecretId>((&role::name(request), &accessor))?;
-    Ok(found.map_or_else(Reply::default, |found| shown(&accessor, &found)))
+    Ok(found.map_or_else(Reply::default, |found| lookup_reply(&accessor, &found)))
 }
 
-pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let accessor = accessor_of(request)?;
-    end(request, &accessor)?;
+pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let accessor = accessor_from_secret_id(request)?;
+    delete(request, &accessor)?;
     Ok(Reply::default())
 }
 
-fn given_accessor(request: &Request<'_>) -> Result<String, Refusal> {
-    known_role(request)?;
+fn given_accessor(request: &Request<'_>) -> Result<String, RequestError> {
+    require_role(request)?;
     let accessor = request.text(&ACCESSOR[0])?.unwrap_or_default();
     match accessor.is_empty() {
-        true => Err(Refusal::argument(ACCESSOR[0].name, "this field is required")),
+        true => Err(RequestError::argument(
+            ACCESSOR[0].name,
+            "this field is required",
+        )),
         false => Ok(accessor),
     }
 }
 
-pub(super) fn look_up_accessor(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn look_up_accessor(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let accessor = given_accessor(request)?;
     let found = request.get_live::<SecretId>((&role::name(request), &accessor))?;
-    Ok(shown(&accessor, &found.ok_or(NOT_FOUND)?))
+    Ok(lookup_reply(&accessor, &found.ok_or(NOT_FOUND)?))
 }
 
-pub(super) fn destroy_accessor(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn destroy_accessor(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let accessor = given_accessor(request)?;
-    match end(request, &accessor)? {
+    match delete(request, &accessor)? {
         true => Ok(Reply::default()),
         false => Err(NOT_FOUND),
     }
 }
 
 /// Deletes a secret ID. Returns false if it does not exist.
-fn end(request: &mut Request<'_>, accessor: &str) -> Result<bool, Refusal> {
+fn delete(request: &mut Request<'_>, accessor: &str) -> Result<bool, RequestError> {
     let name = role::name(request);
     let found = request.get_live::<SecretId>((&name, accessor))?;
     if let Some(found) = &found {
-        request.delete_ending((&name, accessor), found)?;
+        request.delete_expiring((&name, accessor), found)?;
     }
     Ok(found.is_some())
 }
 
-pub(super) fn clear_ended(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    request.clear_ended::<SecretId>()
+pub(super) fn delete_expired(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.delete_expired::<SecretId>()
 }
 
 /// Deletes one page of expired secret IDs. The periodic task deletes the rest within a minute.
-pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.page.limit = PAGE_ROWS_MAX;
-    clear_ended(request)?;
+    delete_expired(request)?;
     let warning =
         "expired secret IDs are rejected immediately and deleted automatically every minute";
     Ok(Reply {

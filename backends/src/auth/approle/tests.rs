@@ -8,108 +8,115 @@ use tenure_core::{
 };
 
 use super::*;
-use crate::{Target, limits::LOGIN_FAILURES_MAX, question::Answers, testing::*};
+use crate::{Target, external_call::ExternalCalls, limits::LOGIN_FAILURES_MAX, testing::*};
 
 const ROLE: &str = "auth/a/role/app";
 
 /// Returns a cluster with AppRole at `auth/a` and the role `app`, whose role ID is `app-id`.
-fn world(seed: u64, role: Value) -> TestCluster {
-    let mut world = TestCluster::new(seed);
-    world.mount("auth/a", &BACKEND);
-    world.write(ROLE, role).unwrap();
+fn cluster(seed: u64, role: Value) -> TestCluster {
+    let mut cluster = TestCluster::new(seed);
+    cluster.mount("auth/a", &BACKEND);
+    cluster.write(ROLE, role).unwrap();
     let id = json!({"role_id": "app-id"});
-    world.write(&format!("{ROLE}/role-id"), id).unwrap();
-    world
+    cluster.write(&format!("{ROLE}/role-id"), id).unwrap();
+    cluster
 }
 
-fn secret_id(world: &mut TestCluster, options: Value) -> String {
-    let made = world.write(&format!("{ROLE}/secret-id"), options).unwrap();
-    made["secret_id"].as_str().unwrap().to_owned()
+fn secret_id(cluster: &mut TestCluster, options: Value) -> String {
+    let created = cluster
+        .write(&format!("{ROLE}/secret-id"), options)
+        .unwrap();
+    created["secret_id"].as_str().unwrap().to_owned()
 }
 
 fn log_in(
-    world: &mut TestCluster,
+    cluster: &mut TestCluster,
     secret_id: &str,
-) -> Result<CreatedToken, tenure_core::refusal::Refusal> {
-    let proof = json!({"role_id": "app-id", "secret_id": secret_id});
-    world.log_in("auth/a/login", proof)
+) -> Result<CreatedToken, tenure_core::request_error::RequestError> {
+    let credentials = json!({"role_id": "app-id", "secret_id": secret_id});
+    cluster.log_in("auth/a/login", credentials)
 }
 
-fn rows(world: &TestCluster) -> usize {
-    world.rows::<BackendRows>().len()
+fn rows(cluster: &TestCluster) -> usize {
+    cluster.rows::<BackendRows>().len()
 }
 
 /// Covers "approle" in `docs/semantics.md`.
 #[test]
-fn a_role_and_a_secret_id_give_a_token() {
+fn role_id_and_secret_id_log_in() {
     let role = json!({"token_policies": "p", "token_ttl": "20m"});
-    let mut world = world(1, role.clone());
-    let own = secret_id(&mut world, json!({"metadata": r#"{"env":"x"}"#}));
-    let made = log_in(&mut world, &format!(" {own}\n")).unwrap().info;
+    let mut world = cluster(1, role.clone());
+    let valid_id = secret_id(&mut world, json!({"metadata": r#"{"env":"x"}"#}));
+    let created = log_in(&mut world, &format!(" {valid_id}\n")).unwrap().info;
     let policies = PolicySet::parse(["default", "p"]).unwrap();
-    assert_eq!((made.policies, made.display_name.as_str()), (policies, "a"));
+    assert_eq!(
+        (created.policies, created.display_name.as_str()),
+        (policies, "a")
+    );
     let meta = [("env", "x"), ("role_name", "app")];
-    assert_eq!(made.meta.iter().collect::<Vec<_>>(), meta);
-    assert_eq!(made.ttl.unwrap().as_seconds(), 1200);
-    assert!(made.orphan && made.path == "auth/a/login");
+    assert_eq!(created.meta.iter().collect::<Vec<_>>(), meta);
+    assert_eq!(created.ttl.unwrap().as_seconds(), 1200);
+    assert!(created.orphan && created.path == "auth/a/login");
 
     // The secret ID itself is never stored.
     for row in world.rows::<BackendRows>() {
         let text = String::from_utf8_lossy(row.value.data.expose()).into_owned();
-        assert!(!text.contains(&own) && row.value.name != own);
+        assert!(!text.contains(&valid_id) && row.value.name != valid_id);
     }
 
     // Every kind of failure returns the same error.
     world.write("auth/a/role/other", role).unwrap();
     let others = world.write("auth/a/role/other/secret-id", json!({}));
     let others = others.unwrap()["secret_id"].as_str().unwrap().to_owned();
-    let gone = secret_id(&mut world, json!({}));
+    let destroyed = secret_id(&mut world, json!({}));
     let destroy = format!("{ROLE}/secret-id/destroy");
-    world.write(&destroy, json!({"secret_id": gone})).unwrap();
+    world
+        .write(&destroy, json!({"secret_id": destroyed}))
+        .unwrap();
     let old = secret_id(&mut world, json!({"ttl": 5}));
-    world.pass(5);
-    let mut refusals = Vec::new();
+    world.advance_seconds(5);
+    let mut errors = Vec::new();
     for (role, secret_id) in [
-        ("nobody", own.as_str()),
-        ("\u{1}", &own),
+        ("nobody", valid_id.as_str()),
+        ("\u{1}", &valid_id),
         ("app-id", "wrong"),
         ("app-id", &others),
-        ("app-id", &gone),
+        ("app-id", &destroyed),
         ("app-id", &old),
         ("nobody", ""),
         ("app-id", ""),
     ] {
-        let proof = json!({"role_id": role, "secret_id": secret_id});
-        let refusal = world.log_in("auth/a/login", proof).err().unwrap();
-        refusals.push((refusal.kind, refusal.reason, refusal.to_string()));
+        let credentials = json!({"role_id": role, "secret_id": secret_id});
+        let error = world.log_in("auth/a/login", credentials).err().unwrap();
+        errors.push((error.kind, error.reason, error.to_string()));
         // Reset the count, so that these failures do not lock the role.
         world.failed_logins = Default::default();
     }
-    assert_eq!(refusals[0].2, "invalid role or secret ID");
-    refusals.dedup();
-    assert_eq!(refusals.len(), 1, "{refusals:?}");
+    assert_eq!(errors[0].2, "invalid role or secret ID");
+    errors.dedup();
+    assert_eq!(errors.len(), 1, "{errors:?}");
 }
 
 /// An unknown role ID causes as many reads as an unknown secret ID.
 #[test]
-fn a_login_of_nobody_reads_as_much() {
-    let mut world = world(2, json!({}));
+fn unknown_role_id_reads_as_many_keys() {
+    let mut world = cluster(2, json!({}));
     let mut read = |role: &str| {
-        let (data, answers) = (
+        let (data, calls) = (
             json!({"role_id": role, "secret_id": "x"}).to_string(),
-            Answers::default(),
+            ExternalCalls::default(),
         );
-        let mut looked_at = 0;
+        let mut keys_read = 0;
         let run = world.commit(|context, random| {
             let (path, data) = ("auth/a/login", data.as_bytes());
             let target = Target::find_unauthenticated(context, path, Verb::Write, data).unwrap();
-            let run = target.run_unauthenticated(context, random, &answers);
-            looked_at = context.view.reads().keys.len();
+            let run = target.run_unauthenticated(context, random, &calls);
+            keys_read = context.view.reads().keys.len();
             let (txn, response) = (run?.txn, ());
-            Ok::<_, tenure_core::refusal::Refusal>(Plan { txn, response })
+            Ok::<_, tenure_core::request_error::RequestError>(Plan { txn, response })
         });
         assert!(run.is_err());
-        looked_at
+        keys_read
     };
     let known = read("app-id");
     assert_eq!(known, read("nobody"));
@@ -117,19 +124,19 @@ fn a_login_of_nobody_reads_as_much() {
 }
 
 #[test]
-fn a_role_is_locked_when_somebody_guesses() {
-    let mut world = world(3, json!({}));
-    let own = secret_id(&mut world, json!({}));
+fn failed_logins_lock_role() {
+    let mut world = cluster(3, json!({}));
+    let valid_id = secret_id(&mut world, json!({}));
     for _ in 0..LOGIN_FAILURES_MAX {
         assert_eq!(reason(log_in(&mut world, "wrong")), "WRONG_CREDENTIALS");
     }
-    assert_eq!(reason(log_in(&mut world, &own)), "PERMISSION_DENIED");
+    assert_eq!(reason(log_in(&mut world, &valid_id)), "PERMISSION_DENIED");
 }
 
 /// Covers "secret ids" in `docs/semantics.md`.
 #[test]
-fn uses_and_time_of_a_secret_id_are_limited() {
-    let mut world = world(4, json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
+fn secret_id_uses_and_ttl_are_enforced() {
+    let mut world = cluster(4, json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
     let before = rows(&world);
     let twice = secret_id(&mut world, json!({"num_uses": 2}));
     let look_up = format!("{ROLE}/secret-id/lookup");
@@ -147,17 +154,17 @@ fn uses_and_time_of_a_secret_id_are_limited() {
         ("ttl", json!("2h")),
         ("ttl", json!(0)),
     ] {
-        let refused = world.write(&format!("{ROLE}/secret-id"), json!({field: value}));
-        let text = refused.err().unwrap().to_string();
+        let result = world.write(&format!("{ROLE}/secret-id"), json!({field: value}));
+        let text = result.err().unwrap().to_string();
         assert!(text.starts_with(field), "{text}");
     }
 
     // A secret ID expires exactly on time and is no longer listed. Its rows are deleted later.
     let old = secret_id(&mut world, json!({"ttl": "10m"}));
     let later = secret_id(&mut world, json!({}));
-    world.pass(599);
+    world.advance_seconds(599);
     assert_eq!(reason(log_in(&mut world, &old)), "OK");
-    world.pass(1);
+    world.advance_seconds(1);
     assert_eq!(reason(log_in(&mut world, &old)), "WRONG_CREDENTIALS");
     assert_eq!(world.list(&format!("{ROLE}/secret-id")).unwrap().len(), 1);
     assert_eq!(rows(&world), before + 4);
@@ -173,21 +180,24 @@ fn uses_and_time_of_a_secret_id_are_limited() {
     world.run_periodic("auth/a");
     assert_eq!(rows(&world), before + 2);
     assert_eq!(reason(log_in(&mut world, &later)), "OK");
-    world.pass(3600);
+    world.advance_seconds(3600);
     world.run_periodic("auth/a");
     assert_eq!(rows(&world), before);
 }
 
 /// A custom secret ID that is registered again is unaffected by the earlier one's expiry.
 #[test]
-fn a_secret_id_can_be_chosen_and_destroyed() {
-    let mut world = world(5, json!({}));
+fn custom_secret_id_is_registered_and_destroyed() {
+    let mut world = cluster(5, json!({}));
     let custom = format!("{ROLE}/custom-secret-id");
-    let own = |ttl: u64| json!({"secret_id": "own", "ttl": ttl});
-    let made = world.write(&custom, own(60)).unwrap();
-    assert_eq!(made["secret_id"], "own");
-    assert_eq!(reason(world.write(&custom, own(60))), "INVALID_ARGUMENT");
-    let accessor = json!({"secret_id_accessor": made["secret_id_accessor"]});
+    let custom_body = |ttl: u64| json!({"secret_id": "own", "ttl": ttl});
+    let created = world.write(&custom, custom_body(60)).unwrap();
+    assert_eq!(created["secret_id"], "own");
+    assert_eq!(
+        reason(world.write(&custom, custom_body(60))),
+        "INVALID_ARGUMENT"
+    );
+    let accessor = json!({"secret_id_accessor": created["secret_id_accessor"]});
     let by_accessor = |what: &str| format!("{ROLE}/secret-id-accessor/{what}");
     let found = world
         .write(&by_accessor("lookup"), accessor.clone())
@@ -199,21 +209,21 @@ fn a_secret_id_can_be_chosen_and_destroyed() {
         .unwrap();
     assert_eq!(reason(log_in(&mut world, "own")), "WRONG_CREDENTIALS");
     for what in ["lookup", "destroy"] {
-        let gone = world.write(&by_accessor(what), accessor.clone());
-        assert_eq!(reason(gone), "SECRET_NOT_FOUND");
+        let destroyed = world.write(&by_accessor(what), accessor.clone());
+        assert_eq!(reason(destroyed), "SECRET_NOT_FOUND");
     }
-    world.write(&custom, own(60)).unwrap();
-    world.pass(60);
+    world.write(&custom, custom_body(60)).unwrap();
+    world.advance_seconds(60);
     // The earlier secret ID has expired, but its index row has not been cleaned up yet.
-    world.write(&custom, own(600)).unwrap();
+    world.write(&custom, custom_body(600)).unwrap();
     world.run_periodic("auth/a");
     assert_eq!(reason(log_in(&mut world, "own")), "OK");
 }
 
 /// Covers "secret ids" in `docs/semantics.md`.
 #[test]
-fn secret_ids_go_with_their_role() {
-    let mut world = world(6, json!({}));
+fn deleting_role_deletes_secret_ids() {
+    let mut world = cluster(6, json!({}));
     let before = rows(&world);
     let all: Vec<_> = (0..20).map(|_| secret_id(&mut world, json!({}))).collect();
     let listed = world.list(&format!("{ROLE}/secret-id")).unwrap();
@@ -229,8 +239,8 @@ fn secret_ids_go_with_their_role() {
 }
 
 #[test]
-fn networks_bound_logins_and_tokens() {
-    let mut world = world(7, json!({"secret_id_bound_cidrs": "10.0.0.0/8"}));
+fn cidr_blocks_restrict_logins_and_tokens() {
+    let mut world = cluster(7, json!({"secret_id_bound_cidrs": "10.0.0.0/8"}));
     let any = secret_id(&mut world, json!({}));
     let near = json!({"cidr_list": "10.1.0.0/16", "token_bound_cidrs": "192.0.2.7"});
     let near = secret_id(&mut world, near);
@@ -248,8 +258,8 @@ fn networks_bound_logins_and_tokens() {
     assert_eq!(reason(from("11.0.0.1", &any)), "WRONG_CREDENTIALS");
     assert_eq!(reason(from("10.2.0.1", &near)), "WRONG_CREDENTIALS");
     // The token is bound to another machine's address, which does not prevent the login.
-    let made = from("10.1.0.1", &near).unwrap();
-    assert_eq!(made.info.bound_cidrs.to_string(), "192.0.2.7/32");
+    let created = from("10.1.0.1", &near).unwrap();
+    assert_eq!(created.info.bound_cidrs.to_string(), "192.0.2.7/32");
     let closer = json!({"secret_id_bound_cidrs": "10.1.1.0/24"});
     world.write(ROLE, closer).unwrap();
     world.remote = "10.1.1.1".parse().ok();
@@ -264,19 +274,19 @@ fn networks_bound_logins_and_tokens() {
 }
 
 #[test]
-fn a_role_may_take_no_secret_id() {
-    let mut world = world(8, json!({}));
+fn role_can_allow_login_without_secret_id() {
+    let mut world = cluster(8, json!({}));
     let old = secret_id(&mut world, json!({"num_uses": 1, "metadata": "a=b"}));
     let open = json!({"bind_secret_id": false});
     assert_eq!(reason(world.write(ROLE, open.clone())), "INVALID_ARGUMENT");
     let bound = json!({"bind_secret_id": false, "token_bound_cidrs": "10.0.0.0/8"});
     world.write(ROLE, bound).unwrap();
     for secret_id in ["", "x", &old, &old] {
-        let made = log_in(&mut world, secret_id).unwrap();
-        assert_eq!(made.info.meta.iter().count(), 1, "{secret_id}");
+        let created = log_in(&mut world, secret_id).unwrap();
+        assert_eq!(created.info.meta.iter().count(), 1, "{secret_id}");
     }
-    let refused = world.write(&format!("{ROLE}/secret-id"), json!({}));
-    assert_eq!(reason(refused), "INVALID_ARGUMENT");
+    let result = world.write(&format!("{ROLE}/secret-id"), json!({}));
+    assert_eq!(reason(result), "INVALID_ARGUMENT");
     // Removing the last constraint would let anyone log in.
     let unbound = world.delete(&format!("{ROLE}/token-bound-cidrs"));
     assert_eq!(reason(unbound), "INVALID_ARGUMENT");
@@ -284,12 +294,12 @@ fn a_role_may_take_no_secret_id() {
 
 /// Covers "approle renewal" in `docs/semantics.md`.
 #[test]
-fn a_token_is_renewed_while_its_role_is_there() {
-    let mut world = world(9, json!({"token_policies": "maker", "token_ttl": "1h"}));
+fn token_is_renewable_while_role_exists() {
+    let mut world = cluster(9, json!({"token_policies": "maker", "token_ttl": "1h"}));
     let renew = r#"path "auth/token/renew-self" { capabilities = ["update"] }"#;
     world.write_policy("maker", renew);
-    let own = secret_id(&mut world, json!({}));
-    let token = log_in(&mut world, &own).unwrap().id;
+    let valid_id = secret_id(&mut world, json!({}));
+    let token = log_in(&mut world, &valid_id).unwrap().id;
     // Existing tokens keep their policies, so changing the role's policies does not break running
     // clients.
     let changed = json!({"token_policies": "p", "token_ttl": "10m"});
@@ -306,15 +316,15 @@ fn a_token_is_renewed_while_its_role_is_there() {
     world.delete(ROLE).unwrap();
     assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
     // A new role with the same name and role ID cannot renew the token.
-    world.pass(1);
+    world.advance_seconds(1);
     world.write(ROLE, json!({"role_id": "app-id"})).unwrap();
     assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
 }
 
 /// Each setting's path reads the role's value and ignores all other fields.
 #[test]
-fn each_setting_has_a_path_of_its_own() {
-    let mut world = world(10, json!({"token_max_ttl": "9h"}));
+fn each_setting_has_its_own_path() {
+    let mut world = cluster(10, json!({"token_max_ttl": "9h"}));
     for (path, name, value, default) in [
         ("policies", "token_policies", json!(["p", "q"]), json!([])),
         ("bind-secret-id", "bind_secret_id", json!(true), json!(true)),
@@ -363,8 +373,8 @@ fn each_setting_has_a_path_of_its_own() {
         assert_eq!(reason(world.write(&at, json!({}))), "INVALID_ARGUMENT");
         world.delete(&at).unwrap();
         assert_eq!(world.read(&at).unwrap(), json!({ name: default }), "{path}");
-        let of_nobody = format!("auth/a/role/none/{path}");
-        let written = world.write(&of_nobody, json!({ name: value }));
+        let missing_role_path = format!("auth/a/role/none/{path}");
+        let written = world.write(&missing_role_path, json!({ name: value }));
         assert_eq!(reason(written), "SECRET_NOT_FOUND");
     }
     assert_eq!(
@@ -375,7 +385,7 @@ fn each_setting_has_a_path_of_its_own() {
 
 #[test]
 fn roles_are_managed() {
-    let mut world = world(11, json!({"role_id": "one"}));
+    let mut world = cluster(11, json!({"role_id": "one"}));
     assert_eq!(world.list("auth/a/role").unwrap(), ["app"]);
     assert!(world.exists("auth/a/role/APP") && !world.exists("auth/a/role/b"));
     let taken = world.write("auth/a/role/b", json!({"role_id": "app-id"}));
@@ -399,18 +409,18 @@ fn roles_are_managed() {
         json!("a\nb"),
         json!("x".repeat(600)),
     ] {
-        let refused = world.write("auth/a/role/b", json!({"role_id": role_id}));
-        assert_eq!(reason(refused), "INVALID_ARGUMENT");
+        let result = world.write("auth/a/role/b", json!({"role_id": role_id}));
+        assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
     assert_eq!(reason(world.read("auth/a/role/none")), "SECRET_NOT_FOUND");
     world.delete("auth/a/role/none").unwrap();
 }
 
 #[test]
-fn metadata_is_text_in_several_forms() {
-    let mut world = world(12, json!({}));
+fn metadata_accepts_json_pairs_and_base64() {
+    let mut world = cluster(12, json!({}));
     let ab = json!({"a": "b"});
-    for (text, wanted) in [
+    for (text, expected) in [
         (r#"{"a":"b"}"#, Some(ab.clone())),
         ("a=b", Some(ab.clone())),
         (" a = b , c=d", Some(json!({"a": "b", "c": "d"}))),
@@ -421,14 +431,14 @@ fn metadata_is_text_in_several_forms() {
         ("a=b=c", None),
         ("=b", None),
     ] {
-        let made = world.write(&format!("{ROLE}/secret-id"), json!({"metadata": text}));
-        let Some(wanted) = wanted else {
-            assert_eq!(reason(made), "INVALID_ARGUMENT", "{text}");
+        let created = world.write(&format!("{ROLE}/secret-id"), json!({"metadata": text}));
+        let Some(expected) = expected else {
+            assert_eq!(reason(created), "INVALID_ARGUMENT", "{text}");
             continue;
         };
-        let accessor = made.unwrap()["secret_id_accessor"].clone();
+        let accessor = created.unwrap()["secret_id_accessor"].clone();
         let look_up = format!("{ROLE}/secret-id-accessor/lookup");
         let found = world.write(&look_up, json!({"secret_id_accessor": accessor}));
-        assert_eq!(found.unwrap()["metadata"], wanted, "{text}");
+        assert_eq!(found.unwrap()["metadata"], expected, "{text}");
     }
 }

@@ -1,7 +1,7 @@
 //! The AWS client configuration, used to verify logins and to resolve ARNs.
 
 use serde_json::json;
-use tenure_core::{refusal::Refusal, types::Secret};
+use tenure_core::{request_error::RequestError, types::Secret};
 
 use crate::{
     aws::{AwsAccount, AwsEndpoint, AwsKeys},
@@ -12,8 +12,8 @@ use crate::{
     refusals::NOT_FOUND,
     request::{Request, Scope},
     secrets::aws::settings::{
-        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, change_address, change_keys,
-        change_region, retries, shown_retries,
+        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, retries, retries_for_response,
+        update_endpoint, update_keys, update_region,
     },
 };
 
@@ -56,7 +56,7 @@ pub(super) const FIELDS: &[Field] = &[
 /// The stored AWS client configuration.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
-pub(super) struct Client {
+pub(super) struct ClientConfig {
     #[prost(string, tag = "1")]
     access_key: String,
     #[prost(string, tag = "2")]
@@ -78,13 +78,13 @@ pub(super) struct Client {
     retries_max: Option<u32>,
 }
 
-impl Record for Client {
+impl Record for ClientConfig {
     const KIND: u8 = 0;
 }
 
-impl Client {
+impl ClientConfig {
     /// Returns the stored configuration, or the defaults if there is none.
-    pub fn of(scope: &Scope<'_>) -> Result<Self, Refusal> {
+    pub fn load(scope: &Scope<'_>) -> Result<Self, RequestError> {
         Ok(scope.get::<Self>("")?.unwrap_or_default())
     }
 
@@ -106,38 +106,38 @@ impl Client {
     }
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
-    Ok(scope.get::<Client>("")?.is_some())
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
+    Ok(scope.get::<ClientConfig>("")?.is_some())
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let client = request.get::<Client>("")?.ok_or(NOT_FOUND)?;
-    let shown = json!({
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let client = request.get::<ClientConfig>("")?.ok_or(NOT_FOUND)?;
+    let data = json!({
         ACCESS_KEY.name: client.access_key,
         IAM_ENDPOINT.name: client.iam_endpoint,
         STS_ENDPOINT.name: client.sts_endpoint,
         STS_REGION.name: client.sts_region,
         SERVER_ID.name: client.server_id,
         ALLOWED_HEADERS.name: client.allowed_headers,
-        RETRIES.name: shown_retries(client.retries_max),
+        RETRIES.name: retries_for_response(client.retries_max),
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut client = Client::of(request)?;
-    change_keys(
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut client = ClientConfig::load(request)?;
+    update_keys(
         request,
         (&ACCESS_KEY, &mut client.access_key),
         (&SECRET_KEY, &mut client.secret_key),
     )?;
-    change_region(request, &STS_REGION, &mut client.sts_region)?;
+    update_region(request, &STS_REGION, &mut client.sts_region)?;
     let mut warnings = Vec::new();
-    for (field, kept) in [
+    for (field, stored) in [
         (&IAM_ENDPOINT, &mut client.iam_endpoint),
         (&STS_ENDPOINT, &mut client.sts_endpoint),
     ] {
-        warnings.extend(change_address(request, field, kept)?);
+        warnings.extend(update_endpoint(request, field, stored)?);
     }
     if let Some(id) = request.text(&SERVER_ID)? {
         client.server_id = id;
@@ -156,7 +156,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    request.delete::<Client>("");
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.delete::<ClientConfig>("");
     Ok(Reply::default())
 }

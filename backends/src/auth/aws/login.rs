@@ -6,18 +6,18 @@ use std::collections::BTreeMap;
 use prost::Message;
 use serde_json::Value;
 use tenure_core::{
-    refusal::Refusal,
-    token::{Precondition, TokenError},
+    request_error::RequestError,
+    token::{TokenError, TokenPrecondition},
     types::{Meta, Secret},
 };
 
-use super::{config::Client, principal::Principal, role::Role};
+use super::{config::ClientConfig, principal::Principal, role::Role};
 use crate::{
-    aws::{AwsAnswer, AwsCall, AwsQuestion, SignedRequest},
+    aws::{AwsCall, AwsOperation, AwsOutcome, SignedRequest},
     backend::{Login, Reply},
+    external_call::{ExternalCall, ExternalResult},
     fields::{Field, FieldKind},
     json::base64,
-    question::{Answer, Question},
     refusals::UNREACHABLE,
     request::Request,
 };
@@ -86,11 +86,11 @@ struct Renewal {
     id: String,
 }
 
-fn decoded(request: &Request<'_>, field: &Field) -> Result<String, Refusal> {
+fn decoded(request: &Request<'_>, field: &Field) -> Result<String, RequestError> {
     let text = request.text(field)?.unwrap_or_default();
     let bytes = base64(text.trim());
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    text.ok_or_else(|| Refusal::argument(field.name, "must be base64-encoded UTF-8"))
+    text.ok_or_else(|| RequestError::argument(field.name, "must be base64-encoded UTF-8"))
 }
 
 /// Returns the host of a URL that has no path.
@@ -99,8 +99,8 @@ fn host(url: &str) -> Option<&str> {
         .strip_prefix("https://")
         .or(url.strip_prefix("http://"))?;
     let host = rest.strip_suffix('/').unwrap_or(rest);
-    let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:".contains(&byte);
-    (!host.is_empty() && host.bytes().all(is_good)).then_some(host)
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:".contains(&byte);
+    (!host.is_empty() && host.bytes().all(is_valid)).then_some(host)
 }
 
 /// Returns whether `host` is the configured STS endpoint or one of AWS's own. The request always
@@ -113,12 +113,12 @@ fn is_sts(host: &str, configured: &str) -> bool {
         let rest = rest.strip_suffix(".cn").unwrap_or(rest);
         rest.strip_suffix(".amazonaws.com")
     });
-    let is_good = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    region.is_some_and(|region| !region.is_empty() && region.bytes().all(is_good))
+    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    region.is_some_and(|region| !region.is_empty() && region.bytes().all(is_valid))
 }
 
 /// Returns whether the body is exactly a `GetCallerIdentity` request.
-fn asks_for_identity(body: &str) -> bool {
+fn is_get_caller_identity(body: &str) -> bool {
     let mut pairs: Vec<_> = body.split('&').collect();
     pairs.sort_unstable();
     pairs == ["Action=GetCallerIdentity", "Version=2011-06-15"]
@@ -135,9 +135,9 @@ fn headers(text: &str) -> Option<BTreeMap<String, Secret<String>>> {
             Value::Array(values) if values.len() == 1 => values.first()?.as_str()?,
             value => value.as_str()?,
         };
-        let is_good = value.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-        let known = headers.insert(name.to_ascii_lowercase(), Secret::new(value.to_owned()));
-        if !is_good || known.is_some() {
+        let is_valid = value.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+        let previous = headers.insert(name.to_ascii_lowercase(), Secret::new(value.to_owned()));
+        if !is_valid || previous.is_some() {
             return None;
         }
     }
@@ -159,65 +159,76 @@ fn signature(authorization: &str) -> Option<(Vec<&str>, Secret<String>)> {
     else {
         return None;
     };
-    let is_good = |text: &str| {
+    let is_valid = |text: &str| {
         text.bytes()
             .all(|byte| byte.is_ascii_graphic() && byte != b'=')
     };
     if ![credential, signature, names]
         .into_iter()
-        .all(|text| is_good(text))
+        .all(|text| is_valid(text))
     {
         return None;
     }
-    let anew = format!(
+    let rebuilt = format!(
         "AWS4-HMAC-SHA256 Credential={credential}, SignedHeaders={names}, Signature={signature}"
     );
-    Some((names.split(';').collect(), Secret::new(anew)))
+    Some((names.split(';').collect(), Secret::new(rebuilt)))
 }
 
 /// Builds the request to forward, which contains only what the client signed.
-fn signed_request(request: &Request<'_>, client: &Client) -> Result<SignedRequest, Refusal> {
+fn signed_request(
+    request: &Request<'_>,
+    client: &ClientConfig,
+) -> Result<SignedRequest, RequestError> {
     if request.text(&METHOD)?.as_deref() != Some("POST") {
-        return Err(Refusal::argument(METHOD.name, "must be POST"));
+        return Err(RequestError::argument(METHOD.name, "must be POST"));
     }
     let url = decoded(request, &URL)?;
     let sts = client.account().sts.url;
     let host = host(&url).filter(|host| is_sts(host, &sts));
-    let host = host.ok_or_else(|| Refusal::argument(URL.name, "must be the URL of an STS endpoint, without a path or query"))?;
+    let host = host.ok_or_else(|| {
+        RequestError::argument(
+            URL.name,
+            "must be the URL of an STS endpoint, without a path or query",
+        )
+    })?;
     let body = decoded(request, &BODY)?;
-    if !asks_for_identity(&body) {
+    if !is_get_caller_identity(&body) {
         let problem = "must be a GetCallerIdentity request";
-        return Err(Refusal::argument(BODY.name, problem));
+        return Err(RequestError::argument(BODY.name, problem));
     }
-    let wrong = |problem: &str| Refusal::argument(HEADERS.name, problem);
+    let invalid = |problem: &str| RequestError::argument(HEADERS.name, problem);
     let text = Secret::new(decoded(request, &HEADERS)?);
-    let mut given = headers(text.expose()).ok_or_else(|| wrong("must be a JSON object of headers"))?;
+    let mut given =
+        headers(text.expose()).ok_or_else(|| invalid("must be a JSON object of headers"))?;
     let authorization = given.remove("authorization");
-    let authorization = authorization.ok_or_else(|| wrong("the Authorization header is missing"))?;
+    let authorization =
+        authorization.ok_or_else(|| invalid("the Authorization header is missing"))?;
     let signed = signature(authorization.expose());
-    let (signed, authorization) =
-        signed.ok_or_else(|| wrong("the Authorization header is not a valid Signature Version 4 signature"))?;
+    let (signed, authorization) = signed.ok_or_else(|| {
+        invalid("the Authorization header is not a valid Signature Version 4 signature")
+    })?;
     let is_allowed = |name: &&str| {
         ALLOWED.contains(name) || client.allowed_headers.iter().any(|allowed| allowed == name)
     };
     if !signed.iter().all(is_allowed) {
-        return Err(wrong(
+        return Err(invalid(
             "an unexpected header is signed; add it to allowed_sts_header_values in config/client",
         ));
     }
     if !client.server_id.is_empty() {
         let server_id = given.get(SERVER_ID).filter(|_| signed.contains(&SERVER_ID));
         if server_id.is_none_or(|id| *id.expose() != client.server_id) {
-            return Err(wrong(
+            return Err(invalid(
                 "X-Vault-AWS-IAM-Server-ID is not signed, or does not match this server",
             ));
         }
     }
-    let named = given
+    let host_header = given
         .entry("host".to_owned())
         .or_insert_with(|| Secret::new(host.to_owned()));
-    if !is_sts(named.expose(), &sts) {
-        return Err(wrong("the Host header is not an STS endpoint"));
+    if !is_sts(host_header.expose(), &sts) {
+        return Err(invalid("the Host header is not an STS endpoint"));
     }
     // The HTTP client sets `content-length` itself.
     let is_sent =
@@ -233,16 +244,18 @@ fn signed_request(request: &Request<'_>, client: &Client) -> Result<SignedReques
     })
 }
 
-pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let client = Client::of(request)?;
+pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let client = ClientConfig::load(request)?;
     let signed = signed_request(request, &client)?;
     let call = AwsCall {
         account: client.account(),
-        asked: AwsQuestion::Identity(signed),
+        operation: AwsOperation::Identity(signed),
     };
-    let values = match request.ask(Question::Aws(Box::new(call)))? {
-        Answer::Aws(AwsAnswer::Done(values)) => values,
-        Answer::Aws(AwsAnswer::Refused { .. }) => return Err(TokenError::WrongCredentials.into()),
+    let values = match request.call_external(ExternalCall::Aws(Box::new(call)))? {
+        ExternalResult::Aws(AwsOutcome::Done(values)) => values,
+        ExternalResult::Aws(AwsOutcome::Refused { .. }) => {
+            return Err(TokenError::WrongCredentials.into());
+        }
         _ => return Err(UNREACHABLE),
     };
     let arn = values.get("Arn").unwrap_or_default();
@@ -257,7 +270,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         arn: arn.to_owned(),
         id: id.to_owned(),
     };
-    let login = judge(request, &client, &principal, renewal)?;
+    let login = authorize_principal(request, &client, &principal, renewal)?;
     Ok(Reply {
         login: Some(login.ok_or(TokenError::WrongCredentials)?),
         ..Reply::default()
@@ -266,30 +279,30 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 /// Renews a token if its role still exists and still allows the principal. The principal is not
 /// verified with STS again, because its signature was valid for only minutes.
-pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
-    let gone = || TokenError::from(Precondition::NoLogin);
-    let renewal = Renewal::decode(renewal).map_err(|_| gone())?;
-    let client = Client::of(request)?;
-    let principal = Principal::parse(&renewal.arn).ok_or_else(gone)?;
-    let login = judge(request, &client, &principal, renewal)?;
-    Ok(login.ok_or_else(gone)?)
+pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
+    let not_renewable = || TokenError::from(TokenPrecondition::NoLogin);
+    let renewal = Renewal::decode(renewal).map_err(|_| not_renewable())?;
+    let client = ClientConfig::load(request)?;
+    let principal = Principal::parse(&renewal.arn).ok_or_else(not_renewable)?;
+    let login = authorize_principal(request, &client, &principal, renewal)?;
+    Ok(login.ok_or_else(not_renewable)?)
 }
 
 /// Returns the login for a principal, or `None` if the role does not exist or does not allow it.
-fn judge(
+fn authorize_principal(
     request: &Request<'_>,
-    client: &Client,
+    client: &ClientConfig,
     principal: &Principal,
-    known: Renewal,
-) -> Result<Option<Login>, Refusal> {
-    let Some(role) = request.get::<Role>(&known.role)? else {
+    renewal: Renewal,
+) -> Result<Option<Login>, RequestError> {
+    let Some(role) = request.get::<Role>(&renewal.role)? else {
         return Ok(None);
     };
-    if !role.admits(request, client, (principal, &known.arn, &known.id))? {
+    if !role.allows(request, client, (principal, &renewal.arn, &renewal.id))? {
         return Ok(None);
     }
-    let mut terms = role.token.terms()?;
-    terms.display_name = match principal.session.as_str() {
+    let mut params = role.token.to_params()?;
+    params.display_name = match principal.session.as_str() {
         "" => principal.name.clone(),
         session => format!("{}-{session}", principal.name),
     };
@@ -297,13 +310,13 @@ fn judge(
         ("account_id".to_owned(), principal.account.clone()),
         ("auth_type".to_owned(), "iam".to_owned()),
         ("canonical_arn".to_owned(), principal.canonical()),
-        ("client_arn".to_owned(), known.arn.clone()),
-        ("client_user_id".to_owned(), known.id.clone()),
+        ("client_arn".to_owned(), renewal.arn.clone()),
+        ("client_user_id".to_owned(), renewal.id.clone()),
     ]);
-    terms.meta = meta.map_err(|error| Refusal::argument(ROLE.name, error))?;
+    params.meta = meta.map_err(|error| RequestError::argument(ROLE.name, error))?;
     Ok(Some(Login {
-        renewal: known.encode_to_vec(),
-        alias: known.id,
-        terms,
+        renewal: renewal.encode_to_vec(),
+        alias: renewal.id,
+        token_params: params,
     }))
 }

@@ -14,7 +14,7 @@ use crate::{
     aws_unsupported::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
-    backend::{Backend, Caller, Endpoint, Kind, Logins, Verb},
+    backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     refusals::{LOGIN_DENIED, NO_SUCH_PATH},
     unsupported::Unsupported,
 };
@@ -68,7 +68,7 @@ const UNSUPPORTED_IN_LOGIN: &[Unsupported] = &[
 /// The auth method.
 pub static BACKEND: Backend = Backend {
     name: "aws",
-    kind: Kind::Auth,
+    kind: MountKind::Auth,
     version: None,
     built_in: false,
     help: "Authenticates AWS IAM users and roles. The client signs an sts:GetCallerIdentity \
@@ -98,21 +98,11 @@ pub static BACKEND: Backend = Backend {
             config::delete,
             "Delete the AWS client configuration and return to the defaults.",
         ),
-        Endpoint::new(
-            Verb::List,
-            "role",
-            role::list,
-            "List all roles.",
-        ),
-        Endpoint::new(
-            Verb::List,
-            "roles",
-            role::list,
-            "List all roles.",
-        ),
+        Endpoint::new(Verb::List, "role", role::list, "List all roles."),
+        Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
         Endpoint::new(Verb::Read, "role/{name}", role::read, "Read a role."),
         Endpoint {
-            fields: &token_fields::behind::<{ role::FIELDS.len() + token_fields::COUNT }>(
+            fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
                 role::FIELDS,
             ),
             exists: Some(role::exists),
@@ -132,7 +122,7 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: login::FIELDS,
-            caller: Caller::Anybody,
+            caller: EndpointAuth::Unauthenticated,
             unsupported: UNSUPPORTED_IN_LOGIN,
             ..Endpoint::new(
                 Verb::Write,
@@ -143,7 +133,7 @@ pub static BACKEND: Backend = Backend {
         },
     ],
     no_such_path: NO_SUCH_PATH,
-    logins: Some(Logins {
+    logins: Some(LoginSupport {
         case_insensitive: false,
         refusal: LOGIN_DENIED,
         renew: login::renew,

@@ -31,8 +31,8 @@ impl Principal {
             }
             _ => return None,
         };
-        let is_whole = arn.starts_with("arn:") && !account.is_empty() && !name.is_empty();
-        is_whole.then(|| Self {
+        let is_complete = arn.starts_with("arn:") && !account.is_empty() && !name.is_empty();
+        is_complete.then(|| Self {
             partition: (*partition).to_owned(),
             account: (*account).to_owned(),
             is_role,
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_is_its_role() {
+    fn canonical_arn_omits_path_and_session() {
         for (arn, canonical, session) in [
             ("arn:aws:iam::1:user/ann", "arn:aws:iam::1:user/ann", ""),
             ("arn:aws:iam::1:user/a/b/ann", "arn:aws:iam::1:user/ann", ""),

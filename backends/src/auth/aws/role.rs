@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
-use super::{config::Client, principal::Principal};
+use super::{config::ClientConfig, principal::Principal};
 use crate::{
     auth::token_fields::TokenFields,
-    aws::{AwsAction, AwsCall, AwsQuestion, AwsValues},
+    aws::{AwsAction, AwsCall, AwsOperation, AwsValues},
     backend::Reply,
-    credentials::unreachable,
+    credentials::external_unreachable,
     fields::{Field, FieldKind},
     records::Record,
     refusals::NOT_FOUND,
@@ -62,31 +62,31 @@ impl Record for Role {
 /// belongs to another account.
 pub(super) fn look_up<'a>(
     request: &Request<'a>,
-    client: &Client,
+    client: &ClientConfig,
     principal: &Principal,
-) -> Result<Option<&'a AwsValues>, Refusal> {
+) -> Result<Option<&'a AwsValues>, RequestError> {
     let action = match principal.is_role {
         true => AwsAction::iam("GetRole").with("RoleName", principal.name.clone()),
         false => AwsAction::iam("GetUser").with("UserName", principal.name.clone()),
     };
-    let values = request.ask_aws(AwsCall {
+    let values = request.call_aws(AwsCall {
         account: client.account(),
-        asked: AwsQuestion::Action(action),
+        operation: AwsOperation::Action(action),
     })?;
     // IAM looks up the name in the client's account, which may not be the principal's.
     let found = values.get("Arn").and_then(Principal::parse);
-    let is_meant = found.is_some_and(|found| found.canonical() == principal.canonical());
-    Ok(is_meant.then_some(values))
+    let is_same = found.is_some_and(|found| found.canonical() == principal.canonical());
+    Ok(is_same.then_some(values))
 }
 
 impl Role {
     /// Returns whether the principal may log in with this role.
-    pub fn admits(
+    pub fn allows(
         &self,
         request: &Request<'_>,
-        client: &Client,
+        client: &ClientConfig,
         (principal, arn, id): (&Principal, &str, &str),
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, RequestError> {
         let canonical = principal.canonical();
         let is_named = match self.by_name {
             true => {
@@ -108,27 +108,29 @@ impl Role {
         if is_named || patterns.is_empty() {
             return Ok(is_named);
         }
-        let fits = |arn: &str| patterns.iter().any(|start| arn.starts_with(start));
+        let matches_prefix = |arn: &str| patterns.iter().any(|start| arn.starts_with(start));
         if !principal.is_role {
-            return Ok(fits(arn));
+            return Ok(matches_prefix(arn));
         }
         // An assumed-role ARN omits the role's path, so the role must be looked up.
         let in_account = format!(
             "arn:{}:iam::{}:role/",
             principal.partition, principal.account
         );
-        let may_fit =
+        let may_match =
             |start: &&str| start.starts_with(&in_account) || in_account.starts_with(*start);
-        if !patterns.iter().any(may_fit) {
+        if !patterns.iter().any(may_match) {
             return Ok(false);
         }
         // A different role may have taken the name since.
         let role = look_up(request, client, principal)?;
         let role = role.filter(|role| role.get("RoleId") == Some(id));
-        Ok(role.and_then(|role| role.get("Arn")).is_some_and(fits))
+        Ok(role
+            .and_then(|role| role.get("Arn"))
+            .is_some_and(matches_prefix))
     }
 
-    fn change(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
+    fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let known = self.known_ids();
         if let Some(principals) = request.texts(&PRINCIPALS)? {
             self.principals = principals;
@@ -136,22 +138,22 @@ impl Role {
         if let Some(resolve) = request.boolean(&RESOLVE)? {
             self.by_name = !resolve;
         }
-        self.token.change(request)?;
-        let wrong = |problem: &str| Refusal::argument(PRINCIPALS.name, problem);
+        self.token.update(request)?;
+        let invalid = |problem: &str| RequestError::argument(PRINCIPALS.name, problem);
         if self.principals.is_empty() {
-            return Err(wrong("this field is required"));
+            return Err(invalid("this field is required"));
         }
         for arn in &self.principals {
             if let Some(start) = arn.strip_suffix('*') {
                 let account = start.split(':').nth(4);
                 if !start.starts_with("arn:") || account.is_none_or(|account| account.len() < 12) {
-                    return Err(wrong("a wildcard is allowed only after the account ID"));
+                    return Err(invalid("a wildcard is allowed only after the account ID"));
                 }
                 continue;
             }
             let principal = Principal::parse(arn).filter(|found| found.session.is_empty());
             if principal.is_none() || arn.contains('*') {
-                return Err(wrong("must be the ARN of an IAM user or role"));
+                return Err(invalid("must be the ARN of an IAM user or role"));
             }
         }
         self.resolve(request, &known)
@@ -169,12 +171,12 @@ impl Role {
         &mut self,
         request: &Request<'_>,
         known: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         self.ids.clear();
         if self.by_name {
             return Ok(());
         }
-        let client = Client::of(request)?;
+        let client = ClientConfig::load(request)?;
         for arn in self.principals.iter().filter(|arn| !arn.ends_with('*')) {
             if let Some(id) = known.get(arn) {
                 self.ids.push(id.clone());
@@ -186,48 +188,49 @@ impl Role {
             let values = look_up(request, &client, &principal)?.ok_or_else(|| {
                 let problem = "cannot be resolved, because it is in a different account than the \
                      credentials in config/client; set resolve_aws_unique_ids=false";
-                Refusal::argument(PRINCIPALS.name, problem)
+                RequestError::argument(PRINCIPALS.name, problem)
             })?;
             let id = values.get(if principal.is_role {
                 "RoleId"
             } else {
                 "UserId"
             });
-            let id = id.ok_or_else(|| unreachable("the response contains no unique ID"))?;
+            let id =
+                id.ok_or_else(|| external_unreachable("the response contains no unique ID"))?;
             self.ids.push(id.to_owned());
         }
         Ok(())
     }
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<Role>(scope.segment("name"))?.is_some())
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Role>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = request.get::<Role>(request.segment("name"))?;
     let role = role.ok_or(NOT_FOUND)?;
-    let mut shown = role.token.shown();
-    shown[AUTH_TYPE.name] = json!(IAM);
-    shown[PRINCIPALS.name] = json!(role.principals);
-    shown["bound_iam_principal_id"] = json!(role.ids);
-    shown[RESOLVE.name] = json!(!role.by_name);
-    Ok(Reply::json(shown.to_string()))
+    let mut data = role.token.to_json();
+    data[AUTH_TYPE.name] = json!(IAM);
+    data[PRINCIPALS.name] = json!(role.principals);
+    data["bound_iam_principal_id"] = json!(role.ids);
+    data[RESOLVE.name] = json!(!role.by_name);
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let mut role = request.get::<Role>(name)?.unwrap_or_default();
-    role.change(request)?;
+    role.update(request)?;
     request.put(name, &role)?;
     Ok(Reply::default())
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name").to_owned();
     request.delete::<Role>(&name);
     Ok(Reply::default())

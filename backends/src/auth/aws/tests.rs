@@ -8,7 +8,7 @@ use tenure_core::types::Secret;
 
 use super::*;
 use crate::{
-    aws::{AwsAnswer, AwsCall, AwsQuestion, AwsValues, SignedRequest},
+    aws::{AwsCall, AwsOperation, AwsOutcome, AwsValues, SignedRequest},
     testing::*,
 };
 
@@ -17,26 +17,26 @@ const SIGNED: &str = "host;x-amz-date";
 
 /// A mock of AWS, with the signer's identity and the unique ID of each ARN.
 #[derive(Clone, Default)]
-struct Aws {
+struct MockAws {
     caller: Rc<RefCell<(String, String)>>,
     ids: Rc<RefCell<Vec<(String, String)>>>,
     forwarded: Rc<RefCell<Vec<SignedRequest>>>,
 }
 
-impl Aws {
-    fn answer(&self, call: &AwsCall) -> AwsAnswer {
+impl MockAws {
+    fn respond(&self, call: &AwsCall) -> AwsOutcome {
         let values = |pairs: Vec<(&str, String)>| {
             let pairs = pairs.into_iter();
             let pairs = pairs.map(|(name, value)| (name.to_owned(), Secret::new(value)));
-            AwsAnswer::Done(AwsValues::new(pairs.collect()))
+            AwsOutcome::Done(AwsValues::new(pairs.collect()))
         };
-        match &call.asked {
-            AwsQuestion::Identity(signed) => {
+        match &call.operation {
+            AwsOperation::Identity(signed) => {
                 self.forwarded.borrow_mut().push(signed.clone());
                 let (arn, id) = self.caller.borrow().clone();
                 values(vec![("Arn", arn), ("UserId", id)])
             }
-            AwsQuestion::Action(action) => {
+            AwsOperation::Action(action) => {
                 let (parameter, name) = &action.parameters[0];
                 let ids = self.ids.borrow();
                 let found = ids
@@ -50,16 +50,16 @@ impl Aws {
                 };
                 values(vec![("Arn", arn), (id_name, id)])
             }
-            AwsQuestion::NewKeys => panic!("unexpected call"),
+            AwsOperation::NewKeys => panic!("unexpected call"),
         }
     }
 }
 
-fn world() -> (TestCluster, Aws) {
-    let (mut world, aws) = (TestCluster::new(1), Aws::default());
-    let answering = aws.clone();
-    world.aws = Box::new(move |call| answering.answer(call));
-    world.mount("auth/aws", &BACKEND);
+fn cluster() -> (TestCluster, MockAws) {
+    let (mut cluster, aws) = (TestCluster::new(1), MockAws::default());
+    let mock = aws.clone();
+    cluster.aws = Box::new(move |call| mock.respond(call));
+    cluster.mount("auth/aws", &BACKEND);
     *aws.ids.borrow_mut() = vec![
         ("arn:aws:iam::123456789012:user/ann".into(), "AIDA1".into()),
         (
@@ -67,10 +67,10 @@ fn world() -> (TestCluster, Aws) {
             "AROA1".into(),
         ),
     ];
-    (world, aws)
+    (cluster, aws)
 }
 
-fn proof(role: &str, url: &str, body: &str, signed: &str, more: (&str, &str)) -> Value {
+fn login_data(role: &str, url: &str, body: &str, signed: &str, more: (&str, &str)) -> Value {
     let headers = json!({
         "Authorization": [format!("AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders={signed}, Signature=c")],
         "X-Amz-Date": "20260101T000000Z",
@@ -89,13 +89,13 @@ fn proof(role: &str, url: &str, body: &str, signed: &str, more: (&str, &str)) ->
 const STS: &str = "https://sts.eu-west-1.amazonaws.com/";
 const IDENTITY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
-fn good(role: &str) -> Value {
-    proof(role, STS, IDENTITY, SIGNED, ("Accept", "x"))
+fn valid_login(role: &str) -> Value {
+    login_data(role, STS, IDENTITY, SIGNED, ("Accept", "x"))
 }
 
 #[test]
-fn nothing_but_an_identity_is_asked_for() {
-    let (mut world, aws) = world();
+fn only_get_caller_identity_is_forwarded() {
+    let (mut world, aws) = cluster();
     let server =
         json!({"iam_server_id_header_value": "here", "allowed_sts_header_values": "X-Amz-Own"});
     world.write("auth/aws/config/client", server).unwrap();
@@ -103,7 +103,7 @@ fn nothing_but_an_identity_is_asked_for() {
     let with_id = "host;x-amz-date;x-vault-aws-iam-server-id";
     for (proof, field) in [
         (
-            proof(
+            login_data(
                 "r",
                 STS,
                 "Action=CreateUser&Version=2011-06-15",
@@ -113,7 +113,7 @@ fn nothing_but_an_identity_is_asked_for() {
             "iam_request_body",
         ),
         (
-            proof(
+            login_data(
                 "r",
                 STS,
                 &format!("{IDENTITY}&Action=CreateUser"),
@@ -123,19 +123,19 @@ fn nothing_but_an_identity_is_asked_for() {
             "iam_request_body",
         ),
         (
-            proof("r", "https://evil@sts/", IDENTITY, with_id, id),
+            login_data("r", "https://evil@sts/", IDENTITY, with_id, id),
             "iam_request_url",
         ),
         (
-            proof("r", "https://sts/?Action=CreateUser", IDENTITY, with_id, id),
+            login_data("r", "https://sts/?Action=CreateUser", IDENTITY, with_id, id),
             "iam_request_url",
         ),
         (
-            proof("r", "https://sts.evil.example/", IDENTITY, with_id, id),
+            login_data("r", "https://sts.evil.example/", IDENTITY, with_id, id),
             "iam_request_url",
         ),
         (
-            proof(
+            login_data(
                 "r",
                 STS,
                 IDENTITY,
@@ -145,25 +145,28 @@ fn nothing_but_an_identity_is_asked_for() {
             "iam_request_headers",
         ),
         (
-            proof("r", STS, IDENTITY, "host;x-forwarded-for", id),
-            "iam_request_headers",
-        ),
-        (proof("r", STS, IDENTITY, SIGNED, id), "iam_request_headers"),
-        (
-            proof("r", STS, IDENTITY, with_id, (id.0, "there")),
+            login_data("r", STS, IDENTITY, "host;x-forwarded-for", id),
             "iam_request_headers",
         ),
         (
-            proof("r", STS, IDENTITY, with_id, ("x-amz-date", "twice")),
+            login_data("r", STS, IDENTITY, SIGNED, id),
             "iam_request_headers",
         ),
         (
-            proof("r", STS, IDENTITY, with_id, (id.0, "here\r\nx: y")),
+            login_data("r", STS, IDENTITY, with_id, (id.0, "there")),
+            "iam_request_headers",
+        ),
+        (
+            login_data("r", STS, IDENTITY, with_id, ("x-amz-date", "twice")),
+            "iam_request_headers",
+        ),
+        (
+            login_data("r", STS, IDENTITY, with_id, (id.0, "here\r\nx: y")),
             "iam_request_headers",
         ),
     ] {
-        let refused = world.log_in(LOGIN, proof).err().unwrap().to_string();
-        assert!(refused.starts_with(&format!("{field}: ")), "{refused}");
+        let result = world.log_in(LOGIN, proof).err().unwrap().to_string();
+        assert!(result.starts_with(&format!("{field}: ")), "{result}");
     }
     for host in [
         "evil.example",
@@ -174,35 +177,38 @@ fn nothing_but_an_identity_is_asked_for() {
         // With no server ID required, the host is the only problem.
         let server = json!({"iam_server_id_header_value": ""});
         world.write("auth/aws/config/client", server).unwrap();
-        let proof = proof("r", STS, IDENTITY, SIGNED, ("Host", host));
-        let refused = world.log_in(LOGIN, proof).err().unwrap().to_string();
-        assert!(refused.contains("the Host header is not an STS endpoint"), "{refused}");
+        let proof = login_data("r", STS, IDENTITY, SIGNED, ("Host", host));
+        let result = world.log_in(LOGIN, proof).err().unwrap().to_string();
+        assert!(
+            result.contains("the Host header is not an STS endpoint"),
+            "{result}"
+        );
     }
     let server = json!({"iam_server_id_header_value": "here"});
     world.write("auth/aws/config/client", server).unwrap();
     assert!(aws.forwarded.borrow().is_empty());
-    let refused = world.log_in(LOGIN, proof("r", STS, IDENTITY, with_id, id));
-    assert_eq!(reason(refused), "PERMISSION_DENIED");
+    let result = world.log_in(LOGIN, login_data("r", STS, IDENTITY, with_id, id));
+    assert_eq!(reason(result), "PERMISSION_DENIED");
     let forwarded = aws.forwarded.borrow();
     let headers = forwarded[0].headers.iter();
     let headers: Vec<_> = headers
         .map(|(name, value)| (name.as_str(), value.expose().as_str()))
         .collect();
     let names: Vec<_> = headers.iter().map(|(name, _)| *name).collect();
-    let wanted = [
+    let expected = [
         "host",
         "x-amz-date",
         "x-vault-aws-iam-server-id",
         "content-type",
         "authorization",
     ];
-    assert_eq!(names, wanted);
+    assert_eq!(names, expected);
     assert_eq!(headers[0].1, "sts.eu-west-1.amazonaws.com");
 }
 
 #[test]
-fn a_role_is_for_those_that_it_names() {
-    let (mut world, aws) = world();
+fn role_admits_only_bound_principals() {
+    let (mut world, aws) = cluster();
     let caller = |arn: &str, id: &str| *aws.caller.borrow_mut() = (arn.to_owned(), id.to_owned());
     let role = |arn: &str, resolve: bool| json!({"bound_iam_principal_arn": arn, "resolve_aws_unique_ids": resolve, "policies": "default", "ttl": "1h"});
     let account = "arn:aws:iam::123456789012";
@@ -218,18 +224,18 @@ fn a_role_is_for_those_that_it_names() {
             .write(&format!("auth/aws/role/{name}"), role(&arn, resolve))
             .unwrap();
     }
-    for wrong in [
+    for invalid_arn in [
         "*",
         "arn:aws:iam::*",
         "arn:aws:iam::1:group/a",
         "arn:aws:iam::1:role/*/a",
     ] {
-        let refused = world
-            .write("auth/aws/role/wrong", role(wrong, false))
+        let error = world
+            .write("auth/aws/role/wrong", role(invalid_arn, false))
             .unwrap_err();
         assert!(
-            refused.to_string().starts_with("bound_iam_principal_arn: "),
-            "{refused}"
+            error.to_string().starts_with("bound_iam_principal_arn: "),
+            "{error}"
         );
     }
     assert_eq!(
@@ -248,13 +254,13 @@ fn a_role_is_for_those_that_it_names() {
     ] {
         caller(arn, id);
         for name in ["ann", "named", "web", "apps", "all", "others", "none"] {
-            let outcome = reason(world.log_in(LOGIN, good(name)));
-            let wanted = if admitted.contains(&name) {
+            let outcome = reason(world.log_in(LOGIN, valid_login(name)));
+            let expected = if admitted.contains(&name) {
                 "OK"
             } else {
                 "PERMISSION_DENIED"
             };
-            assert_eq!(outcome, wanted, "{arn} {id} {name}");
+            assert_eq!(outcome, expected, "{arn} {id} {name}");
         }
     }
 
@@ -283,13 +289,13 @@ fn a_role_is_for_those_that_it_names() {
     // A wildcard does not admit a session of a role that has since been recreated.
     caller(web, "AROA2:i-0");
     assert_eq!(
-        reason(world.log_in(LOGIN, good("apps"))),
+        reason(world.log_in(LOGIN, valid_login("apps"))),
         "PERMISSION_DENIED"
     );
 
     // The role defaults to the principal's name.
     caller(&ann, "AIDA1");
-    let token = world.log_in(LOGIN, good("")).unwrap();
+    let token = world.log_in(LOGIN, valid_login("")).unwrap();
     let info = &token.info;
     assert_eq!(info.display_name.as_str(), "aws-ann");
     world.renew(&token.id).unwrap();

@@ -1,7 +1,7 @@
 //! The GitHub auth configuration: the organization and the API endpoint.
 
 use serde_json::{Value, json};
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
 use super::member;
 use crate::{
@@ -31,13 +31,13 @@ const BASE_URL: Field = Field::new(
     "API URL of a GitHub Enterprise Server, such as https://host/api/v3/. Defaults to the \
      github.com API.",
 );
-const AUTHORITIES: Field = Field::new(
+const CA_CERT: Field = Field::new(
     "ca_cert",
     FieldKind::Text,
     "PEM-encoded CA certificates for verifying the server. Defaults to the system trust store.",
 );
 
-pub(super) const FIELDS: [Field; 4] = [ORGANIZATION, ORGANIZATION_ID, BASE_URL, AUTHORITIES];
+pub(super) const FIELDS: [Field; 4] = [ORGANIZATION, ORGANIZATION_ID, BASE_URL, CA_CERT];
 
 const GITHUB: &str = "https://api.github.com";
 
@@ -52,7 +52,7 @@ pub(super) struct Config {
     #[prost(string, tag = "3")]
     base_url: String,
     #[prost(string, tag = "4")]
-    pub authorities: String,
+    pub ca_certificates: String,
     #[prost(message, required, tag = "5")]
     pub token: TokenFields,
 }
@@ -71,20 +71,20 @@ impl Config {
     }
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = request.get::<Config>("")?.ok_or(NOT_FOUND)?;
-    let mut shown = config.token.shown();
-    shown[ORGANIZATION.name] = json!(config.organization);
-    shown[ORGANIZATION_ID.name] = json!(config.organization_id);
-    shown[AUTHORITIES.name] = json!(config.authorities);
-    shown[BASE_URL.name] = json!(match config.base_url.as_str() {
+    let mut data = config.token.to_json();
+    data[ORGANIZATION.name] = json!(config.organization);
+    data[ORGANIZATION_ID.name] = json!(config.organization_id);
+    data[CA_CERT.name] = json!(config.ca_certificates);
+    data[BASE_URL.name] = json!(match config.base_url.as_str() {
         "" => String::new(),
         url => format!("{url}/"),
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = request.get::<Config>("")?.unwrap_or_default();
     if let Some(organization) = request.text(&ORGANIZATION)? {
         // The stored ID belongs to the previous organization.
@@ -96,7 +96,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     if config.organization.is_empty() || !config.organization.chars().all(is_name) {
         let problem = "must be an organization name, as it appears in GitHub URLs";
-        return Err(Refusal::argument(ORGANIZATION.name, problem));
+        return Err(RequestError::argument(ORGANIZATION.name, problem));
     }
     if let Some(url) = request.text(&BASE_URL)? {
         let url = match url.as_str() {
@@ -109,20 +109,20 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         }
         config.base_url = url;
     }
-    if let Some(authorities) = request.text(&AUTHORITIES)? {
-        config.authorities = https_server::authorities(&AUTHORITIES, authorities)?;
+    if let Some(ca_certificates) = request.text(&CA_CERT)? {
+        config.ca_certificates = https_server::ca_certificates(&CA_CERT, ca_certificates)?;
     }
     if let Some(id) = request.number(&ORGANIZATION_ID)? {
         config.organization_id = id;
     }
-    config.token.change(request)?;
+    config.token.update(request)?;
     if config.organization_id == 0 {
         let path = format!("orgs/{}", config.organization);
-        let found = member::ask(request, &config, &path, None)?;
+        let found = member::fetch(request, &config, &path, None)?;
         let id = found.as_ref().and_then(|found| found["id"].as_u64());
         config.organization_id = id.filter(|id| *id > 0).ok_or_else(|| {
             let problem = "GitHub did not return the organization's ID; set it explicitly";
-            Refusal::argument(ORGANIZATION_ID.name, problem)
+            RequestError::argument(ORGANIZATION_ID.name, problem)
         })?;
     }
     request.put("", &config)?;
@@ -130,6 +130,6 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 /// Returns whether an organization object from the GitHub API has the configured ID.
-pub(super) fn is_id(value: &Value, config: &Config) -> bool {
+pub(super) fn is_configured_org(value: &Value, config: &Config) -> bool {
     value["id"].as_u64() == Some(config.organization_id)
 }

@@ -1,10 +1,10 @@
 //! Maps teams and users to policies. Names are case-insensitive, as on GitHub.
 
 use serde_json::json;
-use tenure_core::{refusal::Refusal, types::PolicySet};
+use tenure_core::{request_error::RequestError, types::PolicySet};
 
 use crate::{
-    auth::token_fields::policies_of_logins,
+    auth::token_fields::parse_login_policies,
     backend::Reply,
     fields::{Field, FieldKind},
     records::Record,
@@ -47,7 +47,7 @@ pub struct User {
 }
 
 /// A record that maps a name to policies.
-pub trait Mapped: Record {
+pub trait PolicyMapping: Record {
     /// Creates a mapping with the given policies.
     fn with(policies: Policies) -> Self;
     /// Returns the mapped policies.
@@ -60,7 +60,7 @@ macro_rules! mapped {
             const KIND: u8 = $kind;
         }
 
-        impl Mapped for $record {
+        impl PolicyMapping for $record {
             fn with(policies: Policies) -> Self {
                 Self { policies }
             }
@@ -81,42 +81,42 @@ fn name(scope: &Scope<'_>) -> String {
     scope.segment("name").to_ascii_lowercase()
 }
 
-pub(super) fn exists<M: Mapped>(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists<M: PolicyMapping>(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<M>(&name(scope))?.is_some())
 }
 
-pub(super) fn list<M: Mapped>(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<M>()
 }
 
-pub(super) fn read<M: Mapped>(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let found = request
         .get::<M>(&name(request))?
         .ok_or(NOT_FOUND)?
         .policies();
-    let shown = json!({ "key": found.key, VALUE.name: found.names.join(",") });
-    Ok(Reply::json(shown.to_string()))
+    let data = json!({ "key": found.key, VALUE.name: found.names.join(",") });
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write<M: Mapped>(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let policies = Policies {
         key: request.segment("name").to_owned(),
-        names: policies_of_logins(&VALUE, &request.texts(&VALUE)?.unwrap_or_default())?,
+        names: parse_login_policies(&VALUE, &request.texts(&VALUE)?.unwrap_or_default())?,
     };
     request.put(&name(request), &M::with(policies))?;
     Ok(Reply::default())
 }
 
-pub(super) fn delete<M: Mapped>(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.delete::<M>(&name(request));
     Ok(Reply::default())
 }
 
 /// Returns the policies mapped to any of `names` or to `default`.
-pub(super) fn policies<M: Mapped>(
+pub(super) fn policies<M: PolicyMapping>(
     scope: &Scope<'_>,
     names: &[String],
-) -> Result<PolicySet, Refusal> {
+) -> Result<PolicySet, RequestError> {
     let mut all = Vec::new();
     for name in names.iter().map(String::as_str).chain([DEFAULT]) {
         let found = scope.get::<M>(&name.to_ascii_lowercase())?;
@@ -127,5 +127,5 @@ pub(super) fn policies<M: Mapped>(
         );
     }
     let policies = PolicySet::parse(all.iter().map(String::as_str));
-    policies.map_err(|error| Refusal::argument("token", error))
+    policies.map_err(|error| RequestError::argument("token", error))
 }

@@ -1,19 +1,19 @@
 //! Queries GitHub for a token's user, organizations and teams.
 
 use serde_json::Value;
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
-use super::config::{Config, is_id};
+use super::config::{Config, is_configured_org};
 use crate::{
+    external_call::HttpsRequest,
     limits::{GITHUB_PAGE_ROWS, GITHUB_PAGES_MAX},
-    question::HttpsRequest,
     refusals::{LOGIN_DENIED, UNREACHABLE},
     request::Request,
 };
 
 /// Phrases in GitHub's errors for too many requests or too many failed logins.
-const ASKED_TOO_OFTEN: [&str; 3] = ["rate limit", "login attempts", "abuse"];
+const RATE_LIMIT_PHRASES: [&str; 3] = ["rate limit", "login attempts", "abuse"];
 
 /// A member of the organization.
 pub struct Member {
@@ -30,41 +30,42 @@ impl Member {
     ///
     /// # Errors
     /// Fails if the token is invalid, its user is not a member, or GitHub is unavailable.
-    pub fn find(request: &Request<'_>, config: &Config, token: &str) -> Result<Self, Refusal> {
+    pub fn find(request: &Request<'_>, config: &Config, token: &str) -> Result<Self, RequestError> {
         if token.is_empty() || !token.chars().all(|c| c.is_ascii_graphic()) {
-            return Err(LOGIN_DENIED.because("the GitHub token is malformed"));
+            return Err(LOGIN_DENIED.with_cause("the GitHub token is malformed"));
         }
         let get = |path: &str| {
-            let found = ask(request, config, path, Some(token))?;
+            let found = fetch(request, config, path, Some(token))?;
             found.ok_or(
-                LOGIN_DENIED.because("GitHub rejected the token, or the token lacks the required scope"),
+                LOGIN_DENIED
+                    .with_cause("GitHub rejected the token, or the token lacks the required scope"),
             )
         };
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let name = text(&get("user")?["login"]);
         if name.is_empty() {
-            return Err(unknown_answer());
+            return Err(unexpected_response());
         }
         let mut organization = None;
         pages(|page| {
             let found = get(&format!("user/orgs?{page}"))?;
-            let mut all = found.as_array().ok_or(unknown_answer())?.iter();
-            let goes_on = all.len() > 0;
+            let mut all = found.as_array().ok_or(unexpected_response())?.iter();
+            let has_more = all.len() > 0;
             organization = all
-                .find(|one| is_id(one, config))
+                .find(|one| is_configured_org(one, config))
                 .map(|one| text(&one["login"]));
-            Ok(goes_on && organization.is_none())
+            Ok(has_more && organization.is_none())
         })?;
         let organization = organization
-            .ok_or(LOGIN_DENIED.because("the user is not a member of the organization"))?;
+            .ok_or(LOGIN_DENIED.with_cause("the user is not a member of the organization"))?;
         let mut teams = Vec::new();
         pages(|page| {
             let found = get(&format!("user/teams?{page}"))?;
-            let all = found.as_array().ok_or(unknown_answer())?;
-            let ours = all
+            let all = found.as_array().ok_or(unexpected_response())?;
+            let org_teams = all
                 .iter()
-                .filter(|team| is_id(&team["organization"], config));
-            teams.extend(ours.flat_map(|team| [text(&team["name"]), text(&team["slug"])]));
+                .filter(|team| is_configured_org(&team["organization"], config));
+            teams.extend(org_teams.flat_map(|team| [text(&team["name"]), text(&team["slug"])]));
             Ok(!all.is_empty())
         })?;
         teams.retain(|name| !name.is_empty());
@@ -77,22 +78,22 @@ impl Member {
 }
 
 /// Calls `read` for each page until it returns false. A short page is not necessarily the last.
-fn pages(mut read: impl FnMut(&str) -> Result<bool, Refusal>) -> Result<(), Refusal> {
+fn pages(mut read: impl FnMut(&str) -> Result<bool, RequestError>) -> Result<(), RequestError> {
     for page in 1..=GITHUB_PAGES_MAX {
         if !read(&format!("per_page={GITHUB_PAGE_ROWS}&page={page}"))? {
             return Ok(());
         }
     }
-    Err(LOGIN_DENIED.because("the user has too many organizations or teams to check"))
+    Err(LOGIN_DENIED.with_cause("the user has too many organizations or teams to check"))
 }
 
 /// Fetches an API path. Returns `None` if it does not exist or the token has no access.
-pub(super) fn ask(
+pub(super) fn fetch(
     request: &Request<'_>,
     config: &Config,
     path: &str,
     token: Option<&str>,
-) -> Result<Option<Value>, Refusal> {
+) -> Result<Option<Value>, RequestError> {
     let header = |name: &str, value: &str| (name.to_owned(), Zeroizing::new(value.to_owned()));
     let mut headers = vec![
         header("accept", "application/vnd.github+json"),
@@ -102,28 +103,27 @@ pub(super) fn ask(
     if let Some(token) = token {
         headers.push(header("authorization", &format!("Bearer {token}")));
     }
-    let (status, body) = request.ask_https(HttpsRequest {
+    let (status, body) = request.call_https(HttpsRequest {
         method: "GET",
         url: format!("{}/{path}", config.server()),
         headers,
         body: Zeroizing::default(),
-        authorities: config.authorities.clone(),
+        ca_certs: config.ca_certificates.clone(),
     })?;
     let body = serde_json::from_slice::<Value>(body).ok();
     let message = body.as_ref().and_then(|body| body["message"].as_str());
     // GitHub uses the same status for rate limiting and for denied access.
     let is_limited = message.is_some_and(|text| {
         let text = text.to_lowercase();
-        ASKED_TOO_OFTEN.iter().any(|words| text.contains(words))
+        RATE_LIMIT_PHRASES.iter().any(|words| text.contains(words))
     });
     match (status, body) {
         (200, Some(body)) => Ok(Some(body)),
         (401 | 403 | 404, Some(_)) if !is_limited => Ok(None),
-        _ => Err(unknown_answer()),
+        _ => Err(unexpected_response()),
     }
 }
 
-fn unknown_answer() -> Refusal {
-    UNREACHABLE
-        .because("GitHub rate-limited this token, or returned an unexpected response")
+fn unexpected_response() -> RequestError {
+    UNREACHABLE.with_cause("GitHub rate-limited this token, or returned an unexpected response")
 }

@@ -10,8 +10,8 @@ mod tests;
 
 use prost::Message;
 use tenure_core::{
-    refusal::Refusal,
-    token::{Precondition, TokenError},
+    request_error::RequestError,
+    token::{TokenError, TokenPrecondition},
     types::Meta,
 };
 use zeroize::Zeroizing;
@@ -23,7 +23,7 @@ use self::{
 };
 use crate::{
     auth::token_fields,
-    backend::{Backend, Caller, Endpoint, Kind, Login, Logins, Reply, Verb},
+    backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     refusals::{LOGIN_DENIED, NO_SUCH_PATH, NOT_CONFIGURED},
     request::Request,
@@ -40,7 +40,7 @@ const TOKEN: Field = Field::new(
 /// The auth method.
 pub static BACKEND: Backend = Backend {
     name: "github",
-    kind: Kind::Auth,
+    kind: MountKind::Auth,
     version: None,
     built_in: false,
     help: "Authenticates members of a GitHub organization with a personal access token. \
@@ -54,7 +54,7 @@ pub static BACKEND: Backend = Backend {
             "Read the organization and token settings.",
         ),
         Endpoint {
-            fields: &token_fields::behind::<{ config::FIELDS.len() + token_fields::COUNT }>(
+            fields: &token_fields::appended_to::<{ config::FIELDS.len() + token_fields::COUNT }>(
                 &config::FIELDS,
             ),
             unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
@@ -124,7 +124,7 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: &[TOKEN],
-            caller: Caller::Anybody,
+            caller: EndpointAuth::Unauthenticated,
             ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
         },
     ],
@@ -133,7 +133,7 @@ pub static BACKEND: Backend = Backend {
     periodic: None,
 };
 
-const LOGINS: Logins = Logins {
+const LOGINS: LoginSupport = LoginSupport {
     case_insensitive: true,
     refusal: LOGIN_DENIED,
     renew,
@@ -152,7 +152,7 @@ struct Renewal {
     server: String,
 }
 
-fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = request.get::<Config>("")?.ok_or(NOT_CONFIGURED)?;
     let token = Zeroizing::new(request.text(&TOKEN)?.unwrap_or_default());
     let member = Member::find(request, &config, token.trim())?;
@@ -164,21 +164,21 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 /// Checks with GitHub again: the user may have left, the GitHub token may be invalid, or policies
 /// may have changed. A renamed user counts as a different user.
-fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
-    let gone = || Refusal::from(TokenError::from(Precondition::NoLogin));
-    let renewal = Renewal::decode(renewal).map_err(|_| gone())?;
+fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
+    let not_renewable = || RequestError::from(TokenError::from(TokenPrecondition::NoLogin));
+    let renewal = Renewal::decode(renewal).map_err(|_| not_renewable())?;
     let token = Zeroizing::new(renewal.token);
     let config = request.get::<Config>("")?;
     let config = config.filter(|config| config.server() == renewal.server);
-    let config = config.ok_or_else(gone)?;
+    let config = config.ok_or_else(not_renewable)?;
     let member = Member::find(request, &config, &token);
-    let member = member.map_err(|refusal| match refusal.reason == LOGIN_DENIED.reason {
-        true => gone(),
-        false => refusal,
+    let member = member.map_err(|error| match error.reason == LOGIN_DENIED.reason {
+        true => not_renewable(),
+        false => error,
     })?;
-    match LOGINS.spell(&member.name) == renewal.user {
+    match LOGINS.normalize_name(&member.name) == renewal.user {
         true => login(request, &config, member, &token),
-        false => Err(gone()),
+        false => Err(not_renewable()),
     }
 }
 
@@ -187,16 +187,16 @@ fn login(
     config: &Config,
     member: Member,
     token: &str,
-) -> Result<Login, Refusal> {
-    let mut terms = config.token.terms()?;
-    let of_teams = map::policies::<Team>(request, &member.teams)?;
-    let of_user = map::policies::<User>(request, std::slice::from_ref(&member.name))?;
-    terms.policies = terms.policies.union(&of_teams).union(&of_user);
-    let user = LOGINS.spell(&member.name);
-    let about = [("username", &member.name), ("org", &member.organization)];
-    let meta = Meta::new(about.map(|(key, value)| (key.to_owned(), value.clone())));
-    terms.meta = meta.map_err(|error| Refusal::argument(TOKEN.name, error))?;
-    terms.display_name = member.name;
+) -> Result<Login, RequestError> {
+    let mut params = config.token.to_params()?;
+    let team_policies = map::policies::<Team>(request, &member.teams)?;
+    let user_policies = map::policies::<User>(request, std::slice::from_ref(&member.name))?;
+    params.policies = params.policies.union(&team_policies).union(&user_policies);
+    let user = LOGINS.normalize_name(&member.name);
+    let entries = [("username", &member.name), ("org", &member.organization)];
+    let meta = Meta::new(entries.map(|(key, value)| (key.to_owned(), value.clone())));
+    params.meta = meta.map_err(|error| RequestError::argument(TOKEN.name, error))?;
+    params.display_name = member.name;
     Ok(Login {
         renewal: Renewal {
             token: token.to_owned(),
@@ -205,6 +205,6 @@ fn login(
         }
         .encode_to_vec(),
         alias: user,
-        terms,
+        token_params: params,
     })
 }

@@ -5,7 +5,7 @@ use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 use tenure_core::types::{PolicySet, TokenId};
 
 use super::*;
-use crate::{question::HttpsRequest, testing::*};
+use crate::{external_call::HttpsRequest, testing::*};
 
 const LOGIN: &str = "auth/gh/login";
 const CONFIG: &str = "auth/gh/config";
@@ -14,63 +14,63 @@ const ID: u64 = 42;
 
 /// A mock GitHub API with paginated responses by path. Organizations and teams span several pages.
 #[derive(Clone, Default)]
-struct GitHub(Rc<RefCell<Play>>);
+struct MockGitHub(Rc<RefCell<MockState>>);
 
 #[derive(Default)]
-struct Play {
-    answers: BTreeMap<&'static str, (u16, Vec<Value>)>,
-    asked: Vec<String>,
+struct MockState {
+    responses: BTreeMap<&'static str, (u16, Vec<Value>)>,
+    requests: Vec<String>,
 }
 
-impl GitHub {
+impl MockGitHub {
     /// Creates a mock with the user ann, who is in the organization's teams "Site Ops" and
     /// "billing", and in a team of another organization.
     fn new() -> Self {
         let github = Self::default();
         let org = |id: u64, login: &str| json!({ "id": id, "login": login });
         let team = |name: &str, slug: &str, id: u64| json!({ "name": name, "slug": slug, "organization": { "id": id } });
-        github.say("user", 200, vec![json!({ "login": "Ann", "id": 7 })]);
+        github.set_response("user", 200, vec![json!({ "login": "Ann", "id": 7 })]);
         let orgs = vec![json!([org(1, "a"), org(2, "b")]), json!([org(ID, "Acme")])];
-        github.say("user/orgs", 200, orgs);
+        github.set_response("user/orgs", 200, orgs);
         let teams = vec![
             json!([team("Site Ops", "site-ops", ID)]),
             json!([team("billing", "billing", ID), team("admins", "admins", 1)]),
         ];
-        github.say("user/teams", 200, teams);
-        github.say("orgs/acme", 200, vec![org(ID, "Acme")]);
+        github.set_response("user/teams", 200, teams);
+        github.set_response("orgs/acme", 200, vec![org(ID, "Acme")]);
         github
     }
 
-    fn say(&self, path: &'static str, status: u16, pages: Vec<Value>) {
-        self.0.borrow_mut().answers.insert(path, (status, pages));
+    fn set_response(&self, path: &'static str, status: u16, pages: Vec<Value>) {
+        self.0.borrow_mut().responses.insert(path, (status, pages));
     }
 
-    fn answer(&self, request: &HttpsRequest) -> Option<(u16, Value)> {
+    fn respond(&self, request: &HttpsRequest) -> Option<(u16, Value)> {
         let header = |name: &str| request.headers.iter().find(|(header, _)| header == name);
         assert_eq!(request.method, "GET");
         assert!(header("user-agent").is_some());
         let path = request.url.strip_prefix("https://api.github.com/").unwrap();
-        let mut play = self.0.borrow_mut();
-        play.asked.push(path.to_owned());
+        let mut state = self.0.borrow_mut();
+        state.requests.push(path.to_owned());
         let (path, query) = path.split_once('?').unwrap_or((path, "page=1"));
         let token = header("authorization").map(|(_, value)| value.as_str());
         if path.starts_with("user") && token != Some("Bearer ghp_ann") {
             return Some((401, json!({ "message": "Bad credentials" })));
         }
-        let (status, pages) = play.answers.get(path)?;
+        let (status, pages) = state.responses.get(path)?;
         let page: usize = query.rsplit('=').next().unwrap().parse().unwrap();
         Some((*status, pages.get(page - 1).cloned().unwrap_or(json!([]))))
     }
 }
 
 /// Returns a cluster with the auth method at `auth/gh`, configured for the organization acme.
-fn world(seed: u64) -> (TestCluster, GitHub) {
-    let (mut world, github) = (TestCluster::new(seed), GitHub::new());
-    let played = github.clone();
-    world.other_system = Box::new(move |request| played.answer(request));
-    world.mount("auth/gh", &BACKEND);
+fn cluster(seed: u64) -> (TestCluster, MockGitHub) {
+    let (mut cluster, github) = (TestCluster::new(seed), MockGitHub::new());
+    let mock = github.clone();
+    cluster.https_mock = Box::new(move |request| mock.respond(request));
+    cluster.mount("auth/gh", &BACKEND);
     let config = json!({ "organization": "acme", "token_policies": "maker", "token_ttl": "1h" });
-    world.write(CONFIG, config).unwrap();
+    cluster.write(CONFIG, config).unwrap();
     for (path, value) in [
         ("teams/Site-Ops", "ops, deploy"),
         ("teams/admins", "admin"),
@@ -78,25 +78,25 @@ fn world(seed: u64) -> (TestCluster, GitHub) {
         ("teams/default", "all"),
     ] {
         let path = format!("auth/gh/map/{path}");
-        world.write(&path, json!({ "value": value })).unwrap();
+        cluster.write(&path, json!({ "value": value })).unwrap();
     }
-    (world, github)
+    (cluster, github)
 }
 
-fn token(world: &mut TestCluster, token: &str) -> Result<TokenId, Refusal> {
-    Ok(world.log_in(LOGIN, json!({ "token": token }))?.id)
+fn token(cluster: &mut TestCluster, token: &str) -> Result<TokenId, RequestError> {
+    Ok(cluster.log_in(LOGIN, json!({ "token": token }))?.id)
 }
 
 /// Covers "github" in `docs/semantics.md`. The organization and one team are on second pages. A
 /// team of another organization grants nothing.
 #[test]
-fn members_get_what_their_teams_and_names_have() {
-    let (mut world, github) = world(1);
-    github.0.borrow_mut().asked.clear();
-    let made = world
+fn members_get_team_and_user_policies() {
+    let (mut world, github) = cluster(1);
+    github.0.borrow_mut().requests.clear();
+    let created = world
         .log_in(LOGIN, json!({ "token": "ghp_ann\n" }))
         .unwrap();
-    let info = made.info;
+    let info = created.info;
     let policies = ["all", "ann", "default", "deploy", "maker", "ops"];
     assert_eq!(info.policies, PolicySet::parse(policies).unwrap());
     assert_eq!(info.display_name.as_str(), "gh-Ann");
@@ -106,13 +106,13 @@ fn members_get_what_their_teams_and_names_have() {
     );
     let entity = format!("identity/entity/id/{}", info.entity.unwrap());
     assert_eq!(world.read(&entity).unwrap()["aliases"][0]["name"], "ann");
-    let asked = github.0.borrow().asked.len();
-    assert_eq!(asked, 1 + 2 + 3, "{:?}", github.0.borrow().asked);
+    let request_count = github.0.borrow().requests.len();
+    assert_eq!(request_count, 1 + 2 + 3, "{:?}", github.0.borrow().requests);
 }
 
 #[test]
-fn who_is_no_member_gets_nothing() {
-    let (mut world, github) = world(2);
+fn non_member_is_denied() {
+    let (mut world, github) = cluster(2);
     for text in ["ghp_bob", "", "ghp\r\nx: y"] {
         assert_eq!(
             reason(token(&mut world, text)),
@@ -121,33 +121,33 @@ fn who_is_no_member_gets_nothing() {
         );
     }
     // The token lacks the required scope.
-    github.say(
+    github.set_response(
         "user/teams",
         403,
         vec![json!({ "message": "Resource not accessible" })],
     );
     assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
     // Another organization has taken the name.
-    github.say(
+    github.set_response(
         "user/orgs",
         200,
         vec![json!([{ "id": 43, "login": "acme" }])],
     );
     assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
     // The list of organizations never ends.
-    github.say(
+    github.set_response(
         "user/orgs",
         200,
         vec![json!([{ "id": 43, "login": "x" }]); 100],
     );
-    github.0.borrow_mut().asked.clear();
+    github.0.borrow_mut().requests.clear();
     assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
-    assert_eq!(github.0.borrow().asked.len(), 11);
+    assert_eq!(github.0.borrow().requests.len(), 11);
 }
 
 #[test]
-fn a_github_that_can_not_be_asked_refuses_nobody() {
-    let (mut world, github) = world(3);
+fn github_outage_is_not_reported_as_denial() {
+    let (mut world, github) = cluster(3);
     let text = |text: &str| vec![json!({ "message": text })];
     for (status, pages) in [
         (403, text("API rate limit exceeded for user ID 7.")),
@@ -158,31 +158,31 @@ fn a_github_that_can_not_be_asked_refuses_nobody() {
         (200, text("what is this?")),
     ] {
         for path in ["user", "user/orgs", "user/teams"] {
-            let before = github.0.borrow_mut().answers.remove(path).unwrap();
-            github.say(path, status, pages.clone());
+            let before = github.0.borrow_mut().responses.remove(path).unwrap();
+            github.set_response(path, status, pages.clone());
             assert_eq!(
                 reason(token(&mut world, "ghp_ann")),
                 "SYSTEM_UNREACHABLE",
                 "{path} {status}"
             );
-            github.0.borrow_mut().answers.insert(path, before);
+            github.0.borrow_mut().responses.insert(path, before);
         }
     }
-    github.0.borrow_mut().answers.remove("user");
+    github.0.borrow_mut().responses.remove("user");
     assert_eq!(reason(token(&mut world, "ghp_ann")), "SYSTEM_UNREACHABLE");
 }
 
 /// Covers "github renewal" in `docs/semantics.md`.
 #[test]
-fn github_is_asked_again_at_each_renewal() {
-    let (mut world, github) = world(4);
+fn renewal_checks_with_github_again() {
+    let (mut world, github) = cluster(4);
     world.write_policy(
         "maker",
         r#"path "auth/token/renew-self" { capabilities = ["update"] }"#,
     );
     let ann = token(&mut world, "ghp_ann").unwrap();
     assert_eq!(reason(world.renew(&ann)), "OK");
-    for (path, status, pages, wanted) in [
+    for (path, status, pages, expected) in [
         (
             "user",
             401,
@@ -199,10 +199,10 @@ fn github_is_asked_again_at_each_renewal() {
         ("user/teams", 200, Vec::new(), "NOT_RENEWABLE"),
         ("user", 503, Vec::new(), "SYSTEM_UNREACHABLE"),
     ] {
-        let before = github.0.borrow_mut().answers.remove(path).unwrap();
-        github.say(path, status, pages);
-        assert_eq!(reason(world.renew(&ann)), wanted, "{path} {status}");
-        github.0.borrow_mut().answers.insert(path, before);
+        let before = github.0.borrow_mut().responses.remove(path).unwrap();
+        github.set_response(path, status, pages);
+        assert_eq!(reason(world.renew(&ann)), expected, "{path} {status}");
+        github.0.borrow_mut().responses.insert(path, before);
         assert_eq!(reason(world.renew(&ann)), "OK");
     }
     let more = json!({ "value": "ops,deploy,more" });
@@ -213,10 +213,10 @@ fn github_is_asked_again_at_each_renewal() {
 /// After `base_url` changes, neither the organization ID nor users' GitHub tokens are used with the
 /// new server.
 #[test]
-fn another_server_knows_nobody_of_the_old_one() {
-    let (mut world, _github) = world(6);
+fn changing_server_resets_org_id_and_stops_renewals() {
+    let (mut world, _github) = cluster(6);
     let ann = token(&mut world, "ghp_ann").unwrap();
-    world.other_system = Box::new(|_| None);
+    world.https_mock = Box::new(|_| None);
     let moved = json!({ "base_url": "https://other.example.com/api/v3/" });
     assert_eq!(
         reason(world.write(CONFIG, moved.clone())),
@@ -230,8 +230,8 @@ fn another_server_knows_nobody_of_the_old_one() {
 }
 
 #[test]
-fn teams_users_and_the_organisation_are_managed() {
-    let (mut world, github) = world(5);
+fn mappings_and_config_are_managed() {
+    let (mut world, github) = cluster(5);
     let config = world.read(CONFIG).unwrap();
     assert_eq!(
         (&config["organization_id"], &config["base_url"]),
@@ -254,7 +254,7 @@ fn teams_users_and_the_organisation_are_managed() {
     assert!(root.err().unwrap().to_string().starts_with("value: "));
 
     // Changing the organization fetches its ID again.
-    github.say("orgs/other", 404, vec![json!({ "message": "Not Found" })]);
+    github.set_response("orgs/other", 404, vec![json!({ "message": "Not Found" })]);
     for (config, field) in [
         (json!({ "organization": "other" }), "organization_id"),
         (json!({ "organization": "" }), "organization"),
@@ -262,8 +262,8 @@ fn teams_users_and_the_organisation_are_managed() {
         (json!({ "base_url": "http://ghe" }), "base_url"),
         (json!({ "ca_cert": "x" }), "ca_cert"),
     ] {
-        let refused = world.write(CONFIG, config).err().unwrap().to_string();
-        assert!(refused.starts_with(&format!("{field}: ")), "{refused}");
+        let error = world.write(CONFIG, config).err().unwrap().to_string();
+        assert!(error.starts_with(&format!("{field}: ")), "{error}");
     }
     assert_eq!(world.read(CONFIG).unwrap(), config);
     let enterprise =

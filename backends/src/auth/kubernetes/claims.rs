@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     types::{Ttl, UnixMillis},
 };
 
-use crate::{limits::CLOCKS_APART_SECONDS_MAX, refusals::LOGIN_DENIED};
+use crate::{limits::CLOCK_SKEW_SECONDS_MAX, refusals::LOGIN_DENIED};
 
 /// The identity of a Kubernetes service account.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -43,7 +43,7 @@ type Seconds = Option<u64>;
 
 /// Parses a token's claims without verifying its signature. The caller must review the token with
 /// Kubernetes before trusting them.
-pub fn unproven(jwt: &str) -> Option<Claims> {
+pub fn parse_unverified(jwt: &str) -> Option<Claims> {
     let is_compact = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let claims = jsonwebtoken::dangerous::insecure_decode_claims(jwt);
     Claims::read(&claims.ok().filter(|_| jwt.chars().all(is_compact))?)
@@ -54,13 +54,13 @@ impl Claims {
     /// use flat names.
     pub fn read(claims: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let of_pod = &claims["kubernetes.io"];
-        let account = match of_pod.is_object() {
+        let nested = &claims["kubernetes.io"];
+        let account = match nested.is_object() {
             true => ServiceAccount {
-                namespace: text(&of_pod["namespace"]),
-                name: text(&of_pod["serviceaccount"]["name"]),
-                uid: text(&of_pod["serviceaccount"]["uid"]),
-                secret: text(&of_pod["secret"]["name"]),
+                namespace: text(&nested["namespace"]),
+                name: text(&nested["serviceaccount"]["name"]),
+                uid: text(&nested["serviceaccount"]["uid"]),
+                secret: text(&nested["secret"]["name"]),
             },
             false => ServiceAccount {
                 namespace: text(&claims["kubernetes.io/serviceaccount/namespace"]),
@@ -69,11 +69,11 @@ impl Claims {
                 secret: text(&claims["kubernetes.io/serviceaccount/secret.name"]),
             },
         };
-        let is_whole = [&account.namespace, &account.name, &account.uid]
+        let is_complete = [&account.namespace, &account.name, &account.uid]
             .iter()
             .all(|part| !part.is_empty());
         let time = |name| claims.get(name).map(seconds);
-        is_whole.then(|| Self {
+        is_complete.then(|| Self {
             account,
             audiences: match &claims["aud"] {
                 Value::Array(all) => all.iter().map(text).collect(),
@@ -89,22 +89,21 @@ impl Claims {
     /// Checks the token's validity period, for tokens that Kubernetes does not review. A token
     /// without an expiry time is rejected, because it would stay valid after its account is
     /// deleted.
-    pub fn check_times(&self, now: UnixMillis) -> Result<(), Refusal> {
-        let apart = Ttl::from_seconds(CLOCKS_APART_SECONDS_MAX).unwrap_or(Ttl::ZERO);
+    pub fn check_times(&self, now: UnixMillis) -> Result<(), RequestError> {
+        let skew = Ttl::from_seconds(CLOCK_SKEW_SECONDS_MAX).unwrap_or(Ttl::ZERO);
         let at = |seconds: u64| UnixMillis::new(seconds.saturating_mul(1_000));
         let has_begun = match self.not_before {
             None => true,
-            Some(time) => time.is_some_and(|time| at(time) <= now.saturating_add(apart)),
+            Some(time) => time.is_some_and(|time| at(time) <= now.saturating_add(skew)),
         };
-        let goes_on =
-            (self.expires.flatten()).is_some_and(|time| now < at(time).saturating_add(apart));
-        match has_begun && goes_on {
+        let is_unexpired =
+            (self.expires.flatten()).is_some_and(|time| now < at(time).saturating_add(skew));
+        match has_begun && is_unexpired {
             true => Ok(()),
-            false => {
-                Err(LOGIN_DENIED
-                    .because("the service account token has expired, is not yet valid, or has no \
-                         expiry time"))
-            }
+            false => Err(LOGIN_DENIED.with_cause(
+                "the service account token has expired, is not yet valid, or has no \
+                         expiry time",
+            )),
         }
     }
 }

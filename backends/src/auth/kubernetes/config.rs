@@ -1,7 +1,7 @@
 //! The Kubernetes auth configuration, which determines how tokens are verified.
 
 use serde_json::json;
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
 use super::{claims::Claims, signature};
 use crate::{
@@ -20,7 +20,7 @@ const HOST: Field = Field::new(
     "URL of the Kubernetes API server, such as https://host:port. If omitted, tokens are \
      verified only with pem_keys.",
 );
-const AUTHORITIES: Field = Field::new(
+const CA_CERT: Field = Field::new(
     "kubernetes_ca_cert",
     FieldKind::Text,
     "PEM-encoded CA certificates for verifying the API server. Defaults to the CA \
@@ -44,13 +44,13 @@ const ISSUER: Field = Field::new(
     "Required issuer of tokens, if disable_iss_validation is false. Defaults to \
      kubernetes/serviceaccount.",
 );
-const ANY_ISSUER: Field = Field::new(
+const DISABLE_ISS_VALIDATION: Field = Field::new(
     "disable_iss_validation",
     FieldKind::Bool,
     "Whether to skip the issuer check. Defaults to true, because Kubernetes validates its \
      own tokens.",
 );
-const NOT_OF_POD: Field = Field::new(
+const DISABLE_LOCAL_CA_JWT: Field = Field::new(
     "disable_local_ca_jwt",
     FieldKind::Bool,
     "If true, the CA certificate and service account token of Tenure's pod are not used.",
@@ -58,12 +58,12 @@ const NOT_OF_POD: Field = Field::new(
 
 pub(super) const FIELDS: &[Field] = &[
     HOST,
-    AUTHORITIES,
+    CA_CERT,
     REVIEWER,
     KEYS,
     ISSUER,
-    ANY_ISSUER,
-    NOT_OF_POD,
+    DISABLE_ISS_VALIDATION,
+    DISABLE_LOCAL_CA_JWT,
 ];
 
 /// The issuer of legacy Secret-based tokens.
@@ -77,7 +77,7 @@ pub(super) struct Config {
     #[prost(string, tag = "1")]
     pub host: String,
     #[prost(string, tag = "2")]
-    pub authorities: String,
+    pub ca_certificates: String,
     #[prost(string, tag = "3")]
     pub reviewer: String,
     #[prost(string, repeated, tag = "4")]
@@ -95,62 +95,68 @@ impl Record for Config {
 }
 
 impl Config {
-    pub fn check_issuer(&self, claims: &Claims) -> Result<(), Refusal> {
+    pub fn check_issuer(&self, claims: &Claims) -> Result<(), RequestError> {
         let issuer = match self.issuer.as_str() {
             "" => ISSUER_DEFAULT,
             issuer => issuer,
         };
         match !self.checks_issuer || claims.issuer == issuer {
             true => Ok(()),
-            false => Err(LOGIN_DENIED
-                .because("the token's issuer does not match the configured issuer")),
+            false => {
+                Err(LOGIN_DENIED
+                    .with_cause("the token's issuer does not match the configured issuer"))
+            }
         }
     }
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = request.get::<Config>("")?.ok_or(NOT_FOUND)?;
-    let shown = json!({
+    let data = json!({
         HOST.name: config.host,
-        AUTHORITIES.name: config.authorities,
+        CA_CERT.name: config.ca_certificates,
         KEYS.name: config.keys,
         ISSUER.name: config.issuer,
-        ANY_ISSUER.name: !config.checks_issuer,
-        NOT_OF_POD.name: config.ignores_pod,
+        DISABLE_ISS_VALIDATION.name: !config.checks_issuer,
+        DISABLE_LOCAL_CA_JWT.name: config.ignores_pod,
         "token_reviewer_jwt_set": !config.reviewer.is_empty(),
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let text = |field| Ok::<_, Refusal>(request.text(field)?.unwrap_or_default());
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let text = |field| Ok::<_, RequestError>(request.text(field)?.unwrap_or_default());
     let keys = request.texts(&KEYS)?.unwrap_or_default();
     if keys.len() > KUBERNETES_KEYS_MAX {
         let problem = format!("must contain at most {KUBERNETES_KEYS_MAX} keys");
-        return Err(Refusal::argument(KEYS.name, problem));
+        return Err(RequestError::argument(KEYS.name, problem));
     }
     if keys.iter().any(|pem| signature::key(pem).is_none()) {
-        let problem = "each entry must be a PEM-encoded RSA, P-256 or P-384 public key or certificate";
-        return Err(Refusal::argument(KEYS.name, problem));
+        let problem =
+            "each entry must be a PEM-encoded RSA, P-256 or P-384 public key or certificate";
+        return Err(RequestError::argument(KEYS.name, problem));
     }
     let config = Config {
         host: match text(&HOST)?.as_str() {
             "" if keys.is_empty() => {
                 let problem = "is required unless pem_keys is set";
-                return Err(Refusal::argument(HOST.name, problem));
+                return Err(RequestError::argument(HOST.name, problem));
             }
             "" => String::new(),
             host => https_server::url(&HOST, host)?,
         },
-        authorities: https_server::authorities(&AUTHORITIES, text(&AUTHORITIES)?)?,
+        ca_certificates: https_server::ca_certificates(&CA_CERT, text(&CA_CERT)?)?,
         reviewer: text(&REVIEWER)?.trim().to_owned(),
         keys,
         issuer: text(&ISSUER)?,
-        checks_issuer: !request.boolean(&ANY_ISSUER)?.unwrap_or(true),
-        ignores_pod: request.boolean(&NOT_OF_POD)?.unwrap_or_default(),
+        checks_issuer: !request.boolean(&DISABLE_ISS_VALIDATION)?.unwrap_or(true),
+        ignores_pod: request.boolean(&DISABLE_LOCAL_CA_JWT)?.unwrap_or_default(),
     };
     if !config.reviewer.chars().all(|c| c.is_ascii_graphic()) {
-        return Err(Refusal::argument(REVIEWER.name, "is not a valid token"));
+        return Err(RequestError::argument(
+            REVIEWER.name,
+            "is not a valid token",
+        ));
     }
     request.put("", &config)?;
     Ok(Reply::default())

@@ -12,8 +12,8 @@ mod tests;
 
 use prost::Message;
 use tenure_core::{
-    refusal::Refusal,
-    token::{Precondition, TokenError},
+    request_error::RequestError,
+    token::{TokenError, TokenPrecondition},
     types::Meta,
 };
 use zeroize::Zeroizing;
@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 use self::{claims::ServiceAccount, config::Config, role::Role};
 use crate::{
     auth::token_fields,
-    backend::{Backend, Caller, Endpoint, Kind, Login, Logins, Reply, Verb},
+    backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     refusals::{LOGIN_DENIED, NO_SUCH_PATH, NOT_CONFIGURED},
     request::Request,
@@ -29,13 +29,9 @@ use crate::{
 };
 
 const ROLE: Field = Field::new("role", FieldKind::Text, "Role to log in with.").required();
-const JWT: Field = Field::new(
-    "jwt",
-    FieldKind::Text,
-    "The pod's service account token.",
-)
-.required()
-.secret();
+const JWT: Field = Field::new("jwt", FieldKind::Text, "The pod's service account token.")
+    .required()
+    .secret();
 const ANNOTATIONS: Unsupported = Unsupported::rejected(
     &["use_annotations_as_alias_metadata"],
     "service account annotations are not read",
@@ -49,7 +45,7 @@ const NAMESPACE_SELECTOR: Unsupported = Unsupported::rejected(
 /// The auth method.
 pub static BACKEND: Backend = Backend {
     name: "kubernetes",
-    kind: Kind::Auth,
+    kind: MountKind::Auth,
     version: None,
     built_in: false,
     help: "Authenticates Kubernetes service accounts. A pod presents its service account \
@@ -73,12 +69,7 @@ pub static BACKEND: Backend = Backend {
                  defaults.",
             )
         },
-        Endpoint::new(
-            Verb::List,
-            "role",
-            role::list,
-            "List all roles.",
-        ),
+        Endpoint::new(Verb::List, "role", role::list, "List all roles."),
         Endpoint::new(
             Verb::Read,
             "role/{name}",
@@ -86,7 +77,7 @@ pub static BACKEND: Backend = Backend {
             "Read a role's bindings and token settings.",
         ),
         Endpoint {
-            fields: &token_fields::behind::<{ role::FIELDS.len() + token_fields::COUNT }>(
+            fields: &token_fields::appended_to::<{ role::FIELDS.len() + token_fields::COUNT }>(
                 &role::FIELDS,
             ),
             exists: Some(role::exists),
@@ -110,12 +101,12 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: &[ROLE, JWT],
-            caller: Caller::Anybody,
+            caller: EndpointAuth::Unauthenticated,
             ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
         },
     ],
     no_such_path: NO_SUCH_PATH,
-    logins: Some(Logins {
+    logins: Some(LoginSupport {
         case_insensitive: false,
         refusal: LOGIN_DENIED,
         renew,
@@ -142,15 +133,15 @@ struct Renewal {
 
 /// Logs in. A well-formed token is always reviewed before the role is checked, so that neither the
 /// response nor its timing reveals which roles exist or whom they allow.
-fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = request.get::<Config>("")?.ok_or(NOT_CONFIGURED)?;
     let jwt = Zeroizing::new(request.text(&JWT)?.unwrap_or_default());
-    let role = role::spelled(&request.text(&ROLE)?.unwrap_or_default());
+    let role = role::normalize_name(&request.text(&ROLE)?.unwrap_or_default());
     let claims = match config.keys.is_empty() {
-        true => claims::unproven(&jwt),
-        false => signature::proven(&jwt, &config.keys),
+        true => claims::parse_unverified(&jwt),
+        false => signature::verify(&jwt, &config.keys),
     };
-    let claims = claims.ok_or(LOGIN_DENIED.because(
+    let claims = claims.ok_or(LOGIN_DENIED.with_cause(
         "the JWT is not a service account token, or is not signed by any key in pem_keys",
     ))?;
     let found = request.get::<Role>(&role)?;
@@ -160,7 +151,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         false => review::check(request, &config, &jwt, &claims, audience)?,
     }
     config.check_issuer(&claims)?;
-    let found = found.ok_or(LOGIN_DENIED.because("the Kubernetes auth role does not exist"))?;
+    let found = found.ok_or(LOGIN_DENIED.with_cause("the Kubernetes auth role does not exist"))?;
     found.check(&claims.account)?;
     found.check_audience(&claims.audiences)?;
     Ok(Reply {
@@ -178,42 +169,46 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 /// Renews a token against the role's current bindings and token settings.
-fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
-    let gone = || TokenError::from(Precondition::NoLogin);
-    let known = Renewal::decode(renewal).map_err(|_| gone())?;
+fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
+    let not_renewable = || TokenError::from(TokenPrecondition::NoLogin);
+    let stored = Renewal::decode(renewal).map_err(|_| not_renewable())?;
     let config = request.get::<Config>("")?;
     config
-        .filter(|config| config.host == known.cluster)
-        .ok_or_else(gone)?;
-    let found = request.get::<Role>(&known.role)?.ok_or_else(gone)?;
-    found.check(&known.account).map_err(|_| gone())?;
-    found.check_audience(&known.audiences).map_err(|_| gone())?;
-    login(known, &found)
+        .filter(|config| config.host == stored.cluster)
+        .ok_or_else(not_renewable)?;
+    let found = request
+        .get::<Role>(&stored.role)?
+        .ok_or_else(not_renewable)?;
+    found.check(&stored.account).map_err(|_| not_renewable())?;
+    found
+        .check_audience(&stored.audiences)
+        .map_err(|_| not_renewable())?;
+    login(stored, &found)
 }
 
-fn login(known: Renewal, role: &Role) -> Result<Login, Refusal> {
-    let (name, account) = (&known.role, &known.account);
-    let about = [
+fn login(stored: Renewal, role: &Role) -> Result<Login, RequestError> {
+    let (name, account) = (&stored.role, &stored.account);
+    let entries = [
         ("service_account_uid", &account.uid),
         ("service_account_name", &account.name),
         ("service_account_namespace", &account.namespace),
         ("service_account_secret_name", &account.secret),
     ];
-    let about = about.map(|(key, value)| (key.to_owned(), value.clone()));
-    let meta = |entries: Vec<_>| {
-        let meta = Meta::new(entries);
-        meta.map_err(|error| Refusal::argument(ROLE.name, error))
+    let entries = entries.map(|(key, value)| (key.to_owned(), value.clone()));
+    let meta = |pairs: Vec<_>| {
+        let meta = Meta::new(pairs);
+        meta.map_err(|error| RequestError::argument(ROLE.name, error))
     };
-    let mut terms = role.token.terms()?;
-    terms.display_name = format!("{}-{}", account.namespace, account.name);
-    terms.alias_meta = meta(about.to_vec())?;
-    terms.meta = meta([&about[..], &[("role".to_owned(), name.clone())]].concat())?;
+    let mut params = role.token.to_params()?;
+    params.display_name = format!("{}-{}", account.namespace, account.name);
+    params.alias_meta = meta(entries.to_vec())?;
+    params.meta = meta([&entries[..], &[("role".to_owned(), name.clone())]].concat())?;
     Ok(Login {
-        alias: match role.is_named_by_account {
+        alias: match role.alias_by_name {
             true => format!("{}/{}", account.namespace, account.name),
             false => account.uid.clone(),
         },
-        terms,
-        renewal: known.encode_to_vec(),
+        token_params: params,
+        renewal: stored.encode_to_vec(),
     })
 }

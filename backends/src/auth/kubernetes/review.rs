@@ -1,12 +1,12 @@
 //! Verifies a token with the Kubernetes TokenReview API.
 
 use serde_json::{Value, json};
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
 use super::{claims::Claims, config::Config};
 use crate::{
-    question::HttpsRequest,
+    external_call::HttpsRequest,
     refusals::{LOGIN_DENIED, UNREACHABLE},
     request::Request,
 };
@@ -21,12 +21,12 @@ pub fn check(
     jwt: &str,
     claims: &Claims,
     audience: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let pod = match config.ignores_pod {
         true => None,
         false => request.service_account()?,
     };
-    let own = match config.reviewer.as_str() {
+    let reviewer_token = match config.reviewer.as_str() {
         "" => pod.map(|pod| pod.token.as_str()),
         reviewer => Some(reviewer),
     };
@@ -35,56 +35,62 @@ pub fn check(
         "" => json!(claims.audiences),
         audience => json!([audience]),
     };
-    let about = json!({
+    let review = json!({
         "apiVersion": "authentication.k8s.io/v1",
         "kind": "TokenReview",
         "spec": { "token": jwt, "audiences": audiences },
     });
     let header = |name: &str, value: String| (name.to_owned(), Zeroizing::new(value));
-    let (status, body) = request.ask_https(HttpsRequest {
+    let (status, body) = request.call_https(HttpsRequest {
         method: "POST",
         url: format!("{}{PATH}", config.host),
         headers: vec![
-            header("authorization", format!("Bearer {}", own.unwrap_or(jwt))),
+            header(
+                "authorization",
+                format!("Bearer {}", reviewer_token.unwrap_or(jwt)),
+            ),
             header("accept", "application/json".to_owned()),
             header("content-type", "application/json".to_owned()),
         ],
-        body: Zeroizing::new(about.to_string().into_bytes()),
-        authorities: match (config.authorities.as_str(), pod) {
-            ("", Some(pod)) => pod.authorities.clone(),
-            (authorities, _) => authorities.to_owned(),
+        body: Zeroizing::new(review.to_string().into_bytes()),
+        ca_certs: match (config.ca_certificates.as_str(), pod) {
+            ("", Some(pod)) => pod.ca_certificates.clone(),
+            (ca_certificates, _) => ca_certificates.to_owned(),
         },
     })?;
     let body = match status {
         200 | 201 => serde_json::from_slice::<Value>(body).ok(),
-        401 | 403 if own.is_none() => {
-            return Err(LOGIN_DENIED.because(
+        401 | 403 if reviewer_token.is_none() => {
+            return Err(LOGIN_DENIED.with_cause(
                 "Kubernetes rejected the token, or its service account may not review \
                  tokens and token_reviewer_jwt is not set",
             ));
         }
         401 | 403 => {
-            return Err(UNREACHABLE.because(
+            return Err(UNREACHABLE.with_cause(
                 "Kubernetes denied Tenure's TokenReview request: token_reviewer_jwt is no \
                  longer valid, or its service account is not bound to system:auth-delegator",
             ));
         }
         _ => None,
     };
-    let body =
-        body.ok_or(UNREACHABLE.because("Kubernetes returned an invalid response to the TokenReview request"))?;
-    let (said, account) = (&body["status"], &claims.account);
+    let body = body.ok_or(
+        UNREACHABLE
+            .with_cause("Kubernetes returned an invalid response to the TokenReview request"),
+    )?;
+    let (review_status, account) = (&body["status"], &claims.account);
     let username = format!(
         "system:serviceaccount:{}:{}",
         account.namespace, account.name
     );
-    let is_known = said["authenticated"] == true
-        && said["user"]["username"] == username.as_str()
-        && said["user"]["uid"] == account.uid.as_str();
-    match is_known {
+    let is_authenticated = review_status["authenticated"] == true
+        && review_status["user"]["username"] == username.as_str()
+        && review_status["user"]["uid"] == account.uid.as_str();
+    match is_authenticated {
         true => Ok(()),
         false => {
-            Err(LOGIN_DENIED.because("Kubernetes did not authenticate the service account token"))
+            Err(LOGIN_DENIED
+                .with_cause("Kubernetes did not authenticate the service account token"))
         }
     }
 }

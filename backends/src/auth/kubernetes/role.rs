@@ -1,7 +1,7 @@
 //! Kubernetes auth roles: the service accounts that may log in, and their token settings.
 
 use serde_json::json;
-use tenure_core::{refusal::Refusal, token::matches_glob};
+use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::claims::ServiceAccount;
 use crate::{
@@ -52,7 +52,7 @@ pub(super) struct Role {
     pub audience: String,
     /// Whether the entity alias is `namespace/name` instead of the UID.
     #[prost(bool, tag = "4")]
-    pub is_named_by_account: bool,
+    pub alias_by_name: bool,
     #[prost(message, required, tag = "5")]
     pub token: TokenFields,
 }
@@ -63,89 +63,93 @@ impl Record for Role {
 
 impl Role {
     /// Checks that the role allows this service account.
-    pub fn check(&self, account: &ServiceAccount) -> Result<(), Refusal> {
-        let fits = |globs: &[String], name: &str| globs.iter().any(|glob| matches_glob(glob, name));
-        match fits(&self.names, &account.name) && fits(&self.namespaces, &account.namespace) {
+    pub fn check(&self, account: &ServiceAccount) -> Result<(), RequestError> {
+        let matches_any =
+            |globs: &[String], name: &str| globs.iter().any(|glob| matches_glob(glob, name));
+        match matches_any(&self.names, &account.name)
+            && matches_any(&self.namespaces, &account.namespace)
+        {
             true => Ok(()),
             false => Err(LOGIN_DENIED
-                .because("the role does not allow this service account name or namespace")),
+                .with_cause("the role does not allow this service account name or namespace")),
         }
     }
 
-    pub fn check_audience(&self, audiences: &[String]) -> Result<(), Refusal> {
+    pub fn check_audience(&self, audiences: &[String]) -> Result<(), RequestError> {
         match self.audience.is_empty() || audiences.contains(&self.audience) {
             true => Ok(()),
             false => {
-                Err(LOGIN_DENIED.because("the token's audience does not match the role's audience"))
+                Err(LOGIN_DENIED
+                    .with_cause("the token's audience does not match the role's audience"))
             }
         }
     }
 }
 
 /// Returns the canonical form of a role name. Role names are case-insensitive.
-pub(super) fn spelled(name: &str) -> String {
+pub(super) fn normalize_name(name: &str) -> String {
     name.to_lowercase()
 }
 
 fn name(scope: &Scope<'_>) -> String {
-    spelled(scope.segment("name"))
+    normalize_name(scope.segment("name"))
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<Role>(&name(scope))?.is_some())
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Role>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = request.get::<Role>(&name(request))?.ok_or(NOT_FOUND)?;
-    let mut shown = role.token.shown();
-    shown[NAMES.name] = json!(role.names);
-    shown[NAMESPACES.name] = json!(role.namespaces);
-    shown[ALIAS.name] = json!(match role.is_named_by_account {
+    let mut data = role.token.to_json();
+    data[NAMES.name] = json!(role.names);
+    data[NAMESPACES.name] = json!(role.namespaces);
+    data[ALIAS.name] = json!(match role.alias_by_name {
         true => BY_NAME,
         false => BY_UID,
     });
     if !role.audience.is_empty() {
-        shown[AUDIENCE.name] = json!(role.audience);
+        data[AUDIENCE.name] = json!(role.audience);
     }
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.delete::<Role>(&name(request));
     Ok(Reply::default())
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = name(request);
     let mut role = request.get::<Role>(&name)?.unwrap_or_default();
-    for (field, kept) in [
+    for (field, stored) in [
         (&NAMES, &mut role.names),
         (&NAMESPACES, &mut role.namespaces),
     ] {
         if let Some(names) = request.texts(field)? {
-            *kept = names;
+            *stored = names;
         }
-        let problem = match kept.len() {
+        let problem = match stored.len() {
             0 => "this field is required; use * to allow all",
-            2.. if kept.iter().any(|name| name == "*") => {
+            2.. if stored.iter().any(|name| name == "*") => {
                 "* allows all and cannot be combined with other values"
             }
             _ => continue,
         };
-        return Err(Refusal::argument(field.name, problem));
+        return Err(RequestError::argument(field.name, problem));
     }
     if let Some(audience) = request.text(&AUDIENCE)? {
         role.audience = audience;
     }
     if let Some(source) = request.text(&ALIAS)? {
-        role.is_named_by_account = source == BY_NAME;
+        role.alias_by_name = source == BY_NAME;
     }
-    role.token.change_uses(request, &OLD_NUM_USES)?;
-    role.token.change(request)?;
+    role.token.update_num_uses(request, &OLD_NUM_USES)?;
+    role.token.update(request)?;
     request.put(&name, &role)?;
     Ok(Reply::default())
 }

@@ -35,7 +35,7 @@ pub fn key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
 
 /// Returns the claims of a token signed by one of `keys`. The caller must check the times and
 /// audience, because the library would use the local clock instead of cluster time.
-pub fn proven(jwt: &str, keys: &[String]) -> Option<Claims> {
+pub fn verify(jwt: &str, keys: &[String]) -> Option<Claims> {
     let claims = keys
         .iter()
         .filter_map(|pem| key(pem))

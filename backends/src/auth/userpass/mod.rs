@@ -6,15 +6,15 @@ mod password;
 mod tests;
 
 use tenure_core::{
-    refusal::Refusal,
-    token::{Precondition, TokenError},
+    request_error::RequestError,
+    token::{TokenError, TokenPrecondition},
     types::{Meta, Secret},
 };
 
-use self::password::Hashed;
+use self::password::PasswordHash;
 use crate::{
     auth::token_fields::{self, TokenFields},
-    backend::{Backend, Caller, Endpoint, Kind, Login, Logins, Reply, Verb},
+    backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     records::Record,
     refusals::{NO_SUCH_PATH, NOT_FOUND, wrong_credentials},
@@ -31,7 +31,7 @@ const PASSWORD_HASH: Unsupported = Unsupported::rejected(
 /// The auth method.
 pub static BACKEND: Backend = Backend {
     name: "userpass",
-    kind: Kind::Auth,
+    kind: MountKind::Auth,
     version: None,
     built_in: false,
     help: "Authenticates users with a username and password. Usernames are case-insensitive. \
@@ -46,7 +46,7 @@ pub static BACKEND: Backend = Backend {
             "Read a user's token settings.",
         ),
         Endpoint {
-            fields: &token_fields::behind::<{ 1 + token_fields::COUNT }>(&[PASSWORD]),
+            fields: &token_fields::appended_to::<{ 1 + token_fields::COUNT }>(&[PASSWORD]),
             unsupported: &[
                 PASSWORD_HASH,
                 token_fields::ALIAS_METADATA,
@@ -89,8 +89,13 @@ pub static BACKEND: Backend = Backend {
         },
         Endpoint {
             fields: &[PASSWORD.required()],
-            caller: Caller::Anybody,
-            ..Endpoint::new(Verb::Write, "login/{name}", log_in, "Log in and receive a token.")
+            caller: EndpointAuth::Unauthenticated,
+            ..Endpoint::new(
+                Verb::Write,
+                "login/{name}",
+                log_in,
+                "Log in and receive a token.",
+            )
         },
     ],
     no_such_path: NO_SUCH_PATH,
@@ -98,7 +103,7 @@ pub static BACKEND: Backend = Backend {
     periodic: None,
 };
 
-const LOGINS: Logins = Logins {
+const LOGINS: LoginSupport = LoginSupport {
     case_insensitive: true,
     renew,
     refusal: wrong_credentials("invalid username or password"),
@@ -110,7 +115,7 @@ const LOGINS: Logins = Logins {
 struct User {
     /// If `None`, every password is rejected.
     #[prost(message, optional, tag = "1")]
-    password: Option<Hashed>,
+    password: Option<PasswordHash>,
     #[prost(message, required, tag = "2")]
     token: TokenFields,
 }
@@ -120,88 +125,88 @@ impl Record for User {
 }
 
 fn name(scope: &Scope<'_>) -> String {
-    LOGINS.spell(scope.segment("name"))
+    LOGINS.normalize_name(scope.segment("name"))
 }
 
-fn find(scope: &Scope<'_>) -> Result<Option<User>, Refusal> {
+fn find(scope: &Scope<'_>) -> Result<Option<User>, RequestError> {
     scope.get(&name(scope))
 }
 
-fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(find(scope)?.is_some())
 }
 
 /// Returns the request's password. An empty password counts as absent.
-fn password(request: &Request<'_>) -> Result<Option<Secret<String>>, Refusal> {
+fn password(request: &Request<'_>) -> Result<Option<Secret<String>>, RequestError> {
     let password = request.secret(&PASSWORD)?;
     Ok(password.filter(|password| !password.expose().is_empty()))
 }
 
-fn no_password() -> Refusal {
-    Refusal::argument(PASSWORD.name, "this field is required")
+fn no_password() -> RequestError {
+    RequestError::argument(PASSWORD.name, "this field is required")
 }
 
-fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<User>()
 }
 
-fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let user = find(request)?.ok_or(NOT_FOUND)?;
-    Ok(Reply::json(user.token.shown().to_string()))
+    Ok(Reply::json(user.token.to_json().to_string()))
 }
 
-fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.delete::<User>(&name(request));
     Ok(Reply::default())
 }
 
-fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (name, found, password) = (name(request), find(request)?, password(request)?);
     if found.is_none() && password.is_none() {
         return Err(no_password());
     }
     let mut user = found.unwrap_or_default();
-    user.token.change(request)?;
+    user.token.update(request)?;
     // Hash last, so that errors in other fields are reported before the slow computation.
     if let Some(password) = password {
-        user.password = Some(Hashed::new(request, &password)?);
+        user.password = Some(PasswordHash::new(request, &password)?);
         request.unlock(&name);
     }
     put(request, &name, &user)
 }
 
-fn write_password(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let (name, mut user) = (name(request), known(request)?);
+fn write_password(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let (name, mut user) = (name(request), require_user(request)?);
     let password = password(request)?.ok_or_else(no_password)?;
-    user.password = Some(Hashed::new(request, &password)?);
+    user.password = Some(PasswordHash::new(request, &password)?);
     request.unlock(&name);
     put(request, &name, &user)
 }
 
-fn write_policies(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let (name, mut user) = (name(request), known(request)?);
-    user.token.change_policies(request)?;
+fn write_policies(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let (name, mut user) = (name(request), require_user(request)?);
+    user.token.update_policies(request)?;
     put(request, &name, &user)
 }
 
 /// Returns the user to update, which must exist.
-fn known(request: &Request<'_>) -> Result<User, Refusal> {
-    find(request)?.ok_or_else(|| Refusal::invalid("the user does not exist"))
+fn require_user(request: &Request<'_>) -> Result<User, RequestError> {
+    find(request)?.ok_or_else(|| RequestError::invalid("the user does not exist"))
 }
 
-fn put(request: &mut Request<'_>, name: &str, user: &User) -> Result<Reply, Refusal> {
+fn put(request: &mut Request<'_>, name: &str, user: &User) -> Result<Reply, RequestError> {
     request.put(name, user)?;
     Ok(Reply::default())
 }
 
-fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (name, user) = (name(request), find(request)?);
     let password = password(request)?.ok_or_else(no_password)?;
     request.claim(&name, &name, user.is_some())?;
-    let kept = user.as_ref().and_then(|user| user.password.clone());
-    let is_right = (kept.unwrap_or_else(Hashed::of_nobody)).is_of(request, &password)?;
+    let stored = user.as_ref().and_then(|user| user.password.clone());
+    let is_correct = (stored.unwrap_or_else(PasswordHash::dummy)).verify(request, &password)?;
     // An unknown user gets the same error, after the same amount of work.
-    let user = user.filter(|_| is_right);
+    let user = user.filter(|_| is_correct);
     let user = user.ok_or(TokenError::WrongCredentials)?;
     Ok(Reply {
         login: Some(login(name, &user)?),
@@ -210,21 +215,21 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 /// Renews a token against the user's current policies and TTLs.
-fn renew(request: &mut Request<'_>, name: &[u8]) -> Result<Login, Refusal> {
+fn renew(request: &mut Request<'_>, name: &[u8]) -> Result<Login, RequestError> {
     let name = String::from_utf8_lossy(name).into_owned();
     let user = request.get::<User>(&name)?;
-    let user = user.ok_or_else(|| TokenError::from(Precondition::NoLogin))?;
+    let user = user.ok_or_else(|| TokenError::from(TokenPrecondition::NoLogin))?;
     login(name, &user)
 }
 
-fn login(name: String, user: &User) -> Result<Login, Refusal> {
-    let mut terms = user.token.terms()?;
-    terms.display_name.clone_from(&name);
+fn login(name: String, user: &User) -> Result<Login, RequestError> {
+    let mut params = user.token.to_params()?;
+    params.display_name.clone_from(&name);
     let meta = Meta::new([("username".to_owned(), name.clone())]);
-    terms.meta = meta.map_err(|error| Refusal::argument("name", error))?;
+    params.meta = meta.map_err(|error| RequestError::argument("name", error))?;
     Ok(Login {
         renewal: name.clone().into_bytes(),
         alias: name,
-        terms,
+        token_params: params,
     })
 }

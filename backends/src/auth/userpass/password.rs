@@ -6,13 +6,13 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use aws_lc_rs::{constant_time::verify_slices_are_equal, rand};
 use prost::Message;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     types::Secret,
 };
 use zeroize::Zeroizing;
 
-use crate::{question::Work, request::Request};
+use crate::{external_call::Computation, request::Request};
 
 const MEMORY_KIB: u32 = 19 << 10;
 const PASSES: u32 = 2;
@@ -20,11 +20,11 @@ const LANES: u32 = 1;
 const SALT_BYTES: usize = 16;
 const HASH_BYTES: usize = 32;
 
-const HASH: Work = Work {
+const HASH: Computation = Computation {
     name: "userpass: hash a password",
     run: hash,
 };
-const COMPARE: Work = Work {
+const COMPARE: Computation = Computation {
     name: "userpass: compare a password",
     run: compare,
 };
@@ -33,7 +33,7 @@ const COMPARE: Work = Work {
 /// guessing.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
-pub(super) struct Hashed {
+pub(super) struct PasswordHash {
     #[prost(uint32, tag = "1")]
     memory_kib: u32,
     #[prost(uint32, tag = "2")]
@@ -44,9 +44,9 @@ pub(super) struct Hashed {
     hash: Vec<u8>,
 }
 
-impl Hashed {
+impl PasswordHash {
     /// Hashes a new password.
-    pub fn new(request: &Request<'_>, password: &Secret<String>) -> Result<Self, Refusal> {
+    pub fn new(request: &Request<'_>, password: &Secret<String>) -> Result<Self, RequestError> {
         let password = Zeroizing::new(password.expose().as_bytes().to_vec());
         let hashed = Self::decode(request.compute(HASH, password)?);
         Ok(hashed.map_err(|_| ReadError::Malformed {
@@ -55,7 +55,7 @@ impl Hashed {
     }
 
     /// Returns a hash that matches no password, and takes as long to verify as a real one.
-    pub fn of_nobody() -> Self {
+    pub fn dummy() -> Self {
         Self {
             memory_kib: MEMORY_KIB,
             passes: PASSES,
@@ -65,7 +65,11 @@ impl Hashed {
     }
 
     /// Returns whether `password` matches this hash.
-    pub fn is_of(&self, request: &Request<'_>, password: &Secret<String>) -> Result<bool, Refusal> {
+    pub fn verify(
+        &self,
+        request: &Request<'_>,
+        password: &Secret<String>,
+    ) -> Result<bool, RequestError> {
         let mut input = self.encode_length_delimited_to_vec();
         input.extend_from_slice(password.expose().as_bytes());
         let same = request.compute(COMPARE, Zeroizing::new(input))?;
@@ -84,7 +88,7 @@ impl Hashed {
 /// Hashes a password and returns the encoded [`PasswordHash`]. The salt is generated here, because
 /// the external call's input must be the same each time the request is planned.
 fn hash(password: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let mut hashed = Hashed::of_nobody();
+    let mut hashed = PasswordHash::dummy();
     rand::fill(&mut hashed.salt).ok()?;
     hashed.hash = hashed.compute(password)?.to_vec();
     Some(Zeroizing::new(hashed.encode_to_vec()))
@@ -93,9 +97,9 @@ fn hash(password: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
 /// Takes a length-delimited [`PasswordHash`] followed by a password. Returns 1 if they match, and 0
 /// otherwise.
 fn compare(mut input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let kept = Hashed::decode_length_delimited(&mut input).ok()?;
-    let hash = kept.compute(input)?;
-    let is_same = verify_slices_are_equal(hash.as_slice(), &kept.hash).is_ok();
+    let stored = PasswordHash::decode_length_delimited(&mut input).ok()?;
+    let hash = stored.compute(input)?;
+    let is_same = verify_slices_are_equal(hash.as_slice(), &stored.hash).is_ok();
     Some(Zeroizing::new(vec![is_same.into()]))
 }
 
@@ -104,28 +108,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_knows_its_password_alone() {
-        let [one, other] = [1, 2].map(|_| Hashed::decode(hash(b"pw").unwrap().as_slice()).unwrap());
+    fn hash_matches_only_its_password() {
+        let [one, other] =
+            [1, 2].map(|_| PasswordHash::decode(hash(b"pw").unwrap().as_slice()).unwrap());
         assert!(one.salt != other.salt && one.hash != other.hash);
-        for (kept, password, wanted) in [
+        for (stored, password, expected) in [
             (&one, "pw", 1),
             (&one, "pw ", 0),
             (&one, "", 0),
-            (&Hashed::of_nobody(), "pw", 0),
+            (&PasswordHash::dummy(), "pw", 0),
         ] {
-            let input = [&kept.encode_length_delimited_to_vec(), password.as_bytes()].concat();
-            assert_eq!(compare(&input).unwrap().as_slice(), [wanted], "{password}");
+            let input = [
+                &stored.encode_length_delimited_to_vec(),
+                password.as_bytes(),
+            ]
+            .concat();
+            assert_eq!(
+                compare(&input).unwrap().as_slice(),
+                [expected],
+                "{password}"
+            );
         }
     }
 
     /// The expected hash was computed with OpenSSL.
     #[test]
-    fn it_is_argon2id() {
-        let kept = Hashed {
+    fn hash_matches_argon2id_test_vector() {
+        let stored = PasswordHash {
             salt: b"0123456789abcdef".to_vec(),
-            ..Hashed::of_nobody()
+            ..PasswordHash::dummy()
         };
-        let hash = kept.compute(b"correct horse").unwrap();
+        let hash = stored.compute(b"correct horse").unwrap();
         assert_eq!(
             hex::encode(hash.as_slice()),
             "ae4d8c8b713876044c8347c76986a9b5655944aaacfffe9bea4dff9e7b6a1899"

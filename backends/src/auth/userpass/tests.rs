@@ -8,34 +8,34 @@ use tenure_core::{
 use super::*;
 use crate::{
     Target,
+    external_call::{ExternalCall, ExternalCalls},
     limits::{LOGIN_FAILURES_MAX, LOGIN_LOCK_SECONDS},
-    question::{Answers, Question},
     testing::*,
 };
 
 const ANN: &str = "auth/up/login/ann";
 
 /// Returns a cluster with userpass at `auth/up` and the user ann.
-fn world(seed: u64) -> TestCluster {
-    let mut world = TestCluster::new(seed);
-    world.mount("auth/up", &BACKEND);
+fn cluster(seed: u64) -> TestCluster {
+    let mut cluster = TestCluster::new(seed);
+    cluster.mount("auth/up", &BACKEND);
     let ann = json!({"password": "pw", "token_policies": "p, maker", "token_ttl": "1h"});
-    world.write("auth/up/users/Ann", ann).unwrap();
-    world
+    cluster.write("auth/up/users/Ann", ann).unwrap();
+    cluster
 }
 
-fn token(world: &mut TestCluster, path: &str, password: &str) -> Result<TokenId, Refusal> {
-    let made = world.log_in(path, json!({"password": password}))?;
-    Ok(made.id)
+fn token(cluster: &mut TestCluster, path: &str, password: &str) -> Result<TokenId, RequestError> {
+    let created = cluster.log_in(path, json!({"password": password}))?;
+    Ok(created.id)
 }
 
 #[test]
-fn who_knows_the_password_gets_a_token() {
-    let mut world = world(1);
-    let made = world
+fn correct_password_logs_in() {
+    let mut world = cluster(1);
+    let created = world
         .log_in("auth/up/login/ANN", json!({"password": "pw"}))
         .unwrap();
-    let info = made.info;
+    let info = created.info;
     let policies = PolicySet::parse(["default", "maker", "p"]).unwrap();
     assert_eq!(
         (info.policies, info.display_name.as_str()),
@@ -45,10 +45,10 @@ fn who_knows_the_password_gets_a_token() {
     assert_eq!(info.ttl.unwrap().as_seconds(), 3600);
 
     // The error does not reveal whether the user exists.
-    let refusals = ["auth/up/login/ann", "auth/up/login/bob"]
+    let errors = ["auth/up/login/ann", "auth/up/login/bob"]
         .map(|path| format!("{:?}", token(&mut world, path, "no").err().unwrap()));
-    assert_eq!(refusals[0], refusals[1]);
-    assert!(refusals[0].contains("WRONG_CREDENTIALS"));
+    assert_eq!(errors[0], errors[1]);
+    assert!(errors[0].contains("WRONG_CREDENTIALS"));
 
     let change = |world: &mut TestCluster, data| world.write("auth/up/users/ann/password", data);
     assert_eq!(
@@ -65,59 +65,59 @@ fn who_knows_the_password_gets_a_token() {
 /// A denied login with the correct password looks like a wrong password, and counts towards
 /// lockout.
 #[test]
-fn a_right_password_that_gives_no_token_is_a_wrong_one() {
-    let mut world = world(6);
-    let proof = json!({"password": "pw"});
-    let entity = world.log_in(ANN, proof).unwrap().info.entity.unwrap();
-    let refused = |world: &mut TestCluster, password| {
-        let refusal = token(world, ANN, password).err().unwrap();
-        (refusal.kind, refusal.reason, refusal.to_string())
+fn denied_login_looks_like_wrong_password() {
+    let mut world = cluster(6);
+    let credentials = json!({"password": "pw"});
+    let entity = world.log_in(ANN, credentials).unwrap().info.entity.unwrap();
+    let login_error = |world: &mut TestCluster, password| {
+        let error = token(world, ANN, password).err().unwrap();
+        (error.kind, error.reason, error.to_string())
     };
-    let wrong = refused(&mut world, "no");
+    let wrong = login_error(&mut world, "no");
     let bind = |world: &mut TestCluster, networks: &str| {
         let bound = json!({ "token_bound_cidrs": networks });
         world.write("auth/up/users/ann", bound).unwrap();
     };
     // Test requests have no client address, so they match no CIDR block.
     bind(&mut world, "10.0.0.0/8");
-    assert_eq!(refused(&mut world, "pw"), wrong);
+    assert_eq!(login_error(&mut world, "pw"), wrong);
     bind(&mut world, "");
     let path = format!("identity/entity/id/{entity}");
     world.write(&path, json!({"disabled": true})).unwrap();
     for _ in 2..LOGIN_FAILURES_MAX {
-        assert_eq!(refused(&mut world, "pw"), wrong);
+        assert_eq!(login_error(&mut world, "pw"), wrong);
     }
-    assert_eq!(refused(&mut world, "pw").1, "PERMISSION_DENIED");
+    assert_eq!(login_error(&mut world, "pw").1, "PERMISSION_DENIED");
 }
 
 /// An unknown user causes the same hash computation as an existing one.
 #[test]
-fn a_login_of_nobody_takes_as_long() {
-    let mut world = world(2);
-    let mut asked = |name: &str| {
-        let (path, mut answers) = (format!("auth/up/login/{name}"), Answers::default());
+fn unknown_user_causes_same_hash_work() {
+    let mut world = cluster(2);
+    let mut computation_for = |name: &str| {
+        let (path, mut calls) = (format!("auth/up/login/{name}"), ExternalCalls::default());
         let run = world.commit(|context, random| {
             let data = br#"{"password":"pw"}"#;
             let target = Target::find_unauthenticated(context, &path, Verb::Write, data).unwrap();
-            let run = target.run_unauthenticated(context, random, &answers)?;
-            Ok::<_, Refusal>(tenure_core::token::Plan {
+            let run = target.run_unauthenticated(context, random, &calls)?;
+            Ok::<_, RequestError>(tenure_core::token::Plan {
                 txn: run.txn,
                 response: (),
             })
         });
         assert!(run.is_err());
-        match answers.take_open() {
-            Some(Question::Compute { work, input }) => (work.name, input.len()),
+        match calls.take_pending() {
+            Some(ExternalCall::Compute { work, input }) => (work.name, input.len()),
             _ => panic!("expected a hash computation"),
         }
     };
-    assert_eq!(asked("ann"), asked("bob"));
+    assert_eq!(computation_for("ann"), computation_for("bob"));
 }
 
 #[test]
 fn users_are_managed() {
-    let mut world = world(3);
-    let shown = |changes: Value| {
+    let mut world = cluster(3);
+    let expected_user = |changes: Value| {
         let mut all = json!({
             "token_bound_cidrs": [], "token_explicit_max_ttl": 0, "token_max_ttl": 0,
             "token_no_default_policy": false, "token_num_uses": 0, "token_period": 0,
@@ -128,7 +128,10 @@ fn users_are_managed() {
         }
         all
     };
-    assert_eq!(world.read("auth/up/users/ann").unwrap(), shown(json!({})));
+    assert_eq!(
+        world.read("auth/up/users/ann").unwrap(),
+        expected_user(json!({}))
+    );
     assert!(world.exists("auth/up/users/ANN") && !world.exists("auth/up/users/bob"));
     let changes = json!({
         "token_type": "service", "token_num_uses": "3", "token_bound_cidrs": "10.1.0.0/16",
@@ -136,7 +139,7 @@ fn users_are_managed() {
         "token_explicit_max_ttl": "3h",
     });
     world.write("auth/up/users/ann", changes).unwrap();
-    let changed = shown(json!({
+    let changed = expected_user(json!({
         "token_type": "service", "token_num_uses": 3, "token_bound_cidrs": ["10.1.0.0/16"],
         "token_period": 60, "token_no_default_policy": true, "token_max_ttl": 7200,
         "token_explicit_max_ttl": 10800,
@@ -149,8 +152,8 @@ fn users_are_managed() {
         ("policies", json!("a,root")),
         ("token_num_uses", json!(5_000_000_000_u64)),
     ] {
-        let refused = world.write("auth/up/users/ann", json!({field: value}));
-        let text = refused.err().unwrap().to_string();
+        let result = world.write("auth/up/users/ann", json!({field: value}));
+        let text = result.err().unwrap().to_string();
         assert!(text.starts_with(field), "{text}");
     }
     assert_eq!(world.read("auth/up/users/ann").unwrap(), changed);
@@ -171,16 +174,16 @@ fn users_are_managed() {
     world.delete("auth/up/users/bea").unwrap();
     // The deprecated field name applies only if the current one is absent.
     let both = json!({"policies": "b", "token_policies": "c"});
-    for (data, wanted) in [(json!({"policies": "b"}), "b"), (both, "c")] {
+    for (data, expected) in [(json!({"policies": "b"}), "b"), (both, "c")] {
         world.write("auth/up/users/ann/policies", data).unwrap();
         let policies = &world.read("auth/up/users/ann").unwrap()["token_policies"];
-        assert_eq!(*policies, json!([wanted]));
+        assert_eq!(*policies, json!([expected]));
     }
 
     let no_password = world.write("auth/up/users/bob", json!({"policies": "p"}));
     assert_eq!(reason(no_password), "INVALID_ARGUMENT");
-    let nobody = world.write("auth/up/users/bob/password", json!({"password": "x"}));
-    assert_eq!(reason(nobody), "INVALID_ARGUMENT");
+    let unknown_user = world.write("auth/up/users/bob/password", json!({"password": "x"}));
+    assert_eq!(reason(unknown_user), "INVALID_ARGUMENT");
     assert_eq!(reason(world.read("auth/up/users/bob")), "SECRET_NOT_FOUND");
     world
         .write("auth/up/users/bob", json!({"password": "x"}))
@@ -191,14 +194,14 @@ fn users_are_managed() {
 
 /// Covers "userpass renewal" in `docs/semantics.md`.
 #[test]
-fn a_token_is_renewed_while_its_user_is_the_same() {
-    let mut world = world(4);
+fn token_is_renewable_while_user_is_unchanged() {
+    let mut world = cluster(4);
     world.write_policy(
         "maker",
         r#"path "auth/token/renew-self" { capabilities = ["update"] }"#,
     );
     let ann = token(&mut world, ANN, "pw").unwrap();
-    world.pass(600);
+    world.advance_seconds(600);
     let renewed = world.renew(&ann).unwrap();
     assert_eq!(renewed.info.ttl.unwrap().as_seconds(), 3600);
     let set = |world: &mut TestCluster, policies: &str| {
@@ -215,8 +218,8 @@ fn a_token_is_renewed_while_its_user_is_the_same() {
 
 /// Covers "lockout" in `docs/semantics.md`.
 #[test]
-fn a_name_is_locked_after_too_many_failures() {
-    let mut world = world(5);
+fn name_is_locked_after_too_many_failures() {
+    let mut world = cluster(5);
     let fail = |world: &mut TestCluster, path: &str, times: u32| {
         for _ in 0..times {
             assert_eq!(reason(token(world, path, "no")), "WRONG_CREDENTIALS");
@@ -232,7 +235,7 @@ fn a_name_is_locked_after_too_many_failures() {
     // The lock survives a failover, which loses the in-memory counts.
     world.failed_logins = Default::default();
     assert_eq!(reason(token(&mut world, ANN, "pw")), "PERMISSION_DENIED");
-    world.pass(LOGIN_LOCK_SECONDS);
+    world.advance_seconds(LOGIN_LOCK_SECONDS);
     assert_eq!(reason(token(&mut world, ANN, "pw")), "OK");
     assert_eq!(world.rows::<BackendRows>().len(), rows - 1);
     fail(&mut world, ANN, LOGIN_FAILURES_MAX);

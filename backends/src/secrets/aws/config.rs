@@ -2,13 +2,13 @@
 
 use serde_json::json;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     types::{Secret, Ttl},
 };
 
-use super::{creds, rotation::Rotation};
+use super::{creds, rotation::RotationIntent};
 use crate::{
-    aws::{AwsAccount, AwsCall, AwsEndpoint, AwsKeys, AwsQuestion},
+    aws::{AwsAccount, AwsCall, AwsEndpoint, AwsKeys, AwsOperation},
     backend::Reply,
     fields::{Field, FieldKind},
     json,
@@ -90,7 +90,7 @@ pub(super) const LEASE_FIELDS: &[Field] = &[LEASE, LEASE_MAX];
 /// The stored root configuration.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
-pub(super) struct Root {
+pub(super) struct RootConfig {
     #[prost(string, tag = "1")]
     pub access_key: String,
     #[prost(string, tag = "2")]
@@ -111,13 +111,13 @@ pub(super) struct Root {
     username_template: String,
 }
 
-impl Record for Root {
+impl Record for RootConfig {
     const KIND: u8 = 0;
 }
 
-impl Root {
+impl RootConfig {
     /// Returns the stored configuration, or the defaults if there is none.
-    pub fn of(scope: &Scope<'_>) -> Result<Self, Refusal> {
+    pub fn load(scope: &Scope<'_>) -> Result<Self, RequestError> {
         Ok(scope.get::<Self>("")?.unwrap_or_default())
     }
 
@@ -161,65 +161,65 @@ impl Root {
 
 /// The lease settings for IAM users. A duration of 0 means unset.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Lease {
+pub(super) struct LeaseConfig {
     #[prost(uint64, tag = "1")]
     default_s: u64,
     #[prost(uint64, tag = "2")]
     max_s: u64,
 }
 
-impl Record for Lease {
+impl Record for LeaseConfig {
     const KIND: u8 = 1;
 }
 
-impl Lease {
+impl LeaseConfig {
     /// Returns the default and maximum TTL.
-    pub fn of(scope: &Scope<'_>) -> Result<(Option<Ttl>, Option<Ttl>), Refusal> {
+    pub fn load(scope: &Scope<'_>) -> Result<(Option<Ttl>, Option<Ttl>), RequestError> {
         let lease = scope.get::<Self>("")?.unwrap_or_default();
-        Ok((lifetime(lease.default_s), lifetime(lease.max_s)))
+        Ok((optional_ttl(lease.default_s), optional_ttl(lease.max_s)))
     }
 }
 
 /// Converts seconds to a TTL, treating 0 as unset.
-pub(super) fn lifetime(seconds: u64) -> Option<Ttl> {
+pub(super) fn optional_ttl(seconds: u64) -> Option<Ttl> {
     let ttl = Ttl::from_seconds(seconds).ok();
     ttl.filter(|ttl| !ttl.is_zero())
 }
 
-pub(super) fn read_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let root = request.get::<Root>("")?.ok_or(NOT_FOUND)?;
-    let shown = json!({
+pub(super) fn read_root(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let root = request.get::<RootConfig>("")?.ok_or(NOT_FOUND)?;
+    let data = json!({
         ACCESS_KEY.name: root.access_key,
         REGION.name: root.region,
         IAM_ENDPOINT.name: root.iam_endpoint,
         STS_ENDPOINT.name: root.sts_endpoint,
         STS_REGION.name: root.sts_region,
-        RETRIES.name: shown_retries(root.retries_max),
+        RETRIES.name: retries_for_response(root.retries_max),
         TEMPLATE.name: root.template(),
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut root = Root::of(request)?;
-    let before = root.access_key.clone();
-    change_keys(
+pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut root = RootConfig::load(request)?;
+    let old_key = root.access_key.clone();
+    update_keys(
         request,
         (&ACCESS_KEY, &mut root.access_key),
         (&SECRET_KEY, &mut root.secret_key),
     )?;
-    for (field, kept) in [
+    for (field, stored) in [
         (&REGION, &mut root.region),
         (&STS_REGION, &mut root.sts_region),
     ] {
-        change_region(request, field, kept)?;
+        update_region(request, field, stored)?;
     }
     let mut warnings = Vec::new();
-    for (field, kept) in [
+    for (field, stored) in [
         (&IAM_ENDPOINT, &mut root.iam_endpoint),
         (&STS_ENDPOINT, &mut root.sts_endpoint),
     ] {
-        warnings.extend(change_address(request, field, kept)?);
+        warnings.extend(update_endpoint(request, field, stored)?);
     }
     if let Some(retries) = retries(request)? {
         root.retries_max = retries;
@@ -228,10 +228,10 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         root.username_template = template;
         creds::check_template(TEMPLATE.name, root.template(), request)?;
     }
-    if root.access_key != before {
+    if root.access_key != old_key {
         check_account(request, &root)?;
         // An unfinished rotation applied to the previous key.
-        request.delete::<Rotation>("");
+        request.delete::<RotationIntent>("");
     }
     request.put("", &root)?;
     Ok(Reply {
@@ -242,18 +242,18 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 /// Rejects a key from another account while issued IAM users exist, because they could no longer be
 /// deleted.
-fn check_account(request: &Request<'_>, root: &Root) -> Result<(), Refusal> {
-    let Some(of_users) = creds::account_of_users(request)? else {
+fn check_account(request: &Request<'_>, root: &RootConfig) -> Result<(), RequestError> {
+    let Some(users_account) = creds::issued_users_account(request)? else {
         return Ok(());
     };
     // Use only the new key, since the old one may be deleted. The new key may still be propagating.
-    let own = request.ask_aws(AwsCall {
+    let identity = request.call_aws(AwsCall {
         account: root.account(),
-        asked: AwsQuestion::NewKeys,
+        operation: AwsOperation::NewKeys,
     })?;
-    match own.get("Account") == Some(of_users.as_str()) {
+    match identity.get("Account") == Some(users_account.as_str()) {
         true => Ok(()),
-        false => Err(Refusal::argument(
+        false => Err(RequestError::argument(
             ACCESS_KEY.name,
             "IAM users issued in another account still exist; revoke their leases first",
         )),
@@ -261,11 +261,11 @@ fn check_account(request: &Request<'_>, root: &Root) -> Result<(), Refusal> {
 }
 
 /// Updates an access key ID and its secret, which must be set together.
-pub(crate) fn change_keys(
+pub(crate) fn update_keys(
     request: &Request<'_>,
     (id_field, id): (&Field, &mut String),
     (secret_field, secret): (&Field, &mut String),
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let (new_id, new_secret) = (request.text(id_field)?, request.text(secret_field)?);
     if let Some(new_id) = new_id {
         if new_id != *id && new_secret.is_none() {
@@ -279,15 +279,18 @@ pub(crate) fn change_keys(
     let is_graphic = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
     for (field, text) in [(id_field, &*id), (secret_field, &*secret)] {
         if !is_graphic(text) {
-            return Err(Refusal::argument(field.name, "contains invalid characters"));
+            return Err(RequestError::argument(
+                field.name,
+                "contains invalid characters",
+            ));
         }
     }
     match (id.is_empty(), secret.is_empty()) {
-        (true, false) => Err(Refusal::argument(
+        (true, false) => Err(RequestError::argument(
             id_field.name,
             "is required when the secret key is set",
         )),
-        (false, true) => Err(Refusal::argument(
+        (false, true) => Err(RequestError::argument(
             secret_field.name,
             "is required when the access key is set",
         )),
@@ -296,29 +299,29 @@ pub(crate) fn change_keys(
 }
 
 /// Updates a region. It becomes part of host names, so its characters are restricted.
-pub(crate) fn change_region(
+pub(crate) fn update_region(
     request: &Request<'_>,
     field: &Field,
-    kept: &mut String,
-) -> Result<(), Refusal> {
+    stored: &mut String,
+) -> Result<(), RequestError> {
     let Some(region) = request.text(field)? else {
         return Ok(());
     };
-    let is_good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if region.len() > 64 || !region.chars().all(is_good) {
+    let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if region.len() > 64 || !region.chars().all(is_valid) {
         let problem = "must be at most 64 lower-case letters, digits and dashes";
-        return Err(Refusal::argument(field.name, problem));
+        return Err(RequestError::argument(field.name, problem));
     }
-    *kept = region;
+    *stored = region;
     Ok(())
 }
 
 /// Updates a service endpoint. Returns a warning if it uses plain HTTP to a non-loopback address.
-pub(crate) fn change_address(
+pub(crate) fn update_endpoint(
     request: &Request<'_>,
     field: &Field,
-    kept: &mut String,
-) -> Result<Option<String>, Refusal> {
+    stored: &mut String,
+) -> Result<Option<String>, RequestError> {
     let Some(url) = request.text(field)? else {
         return Ok(None);
     };
@@ -331,16 +334,17 @@ pub(crate) fn change_address(
     let host = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     let host = host.map(|rest| rest.strip_suffix('/').unwrap_or(rest));
     let is_host = |host: &str| {
-        let is_good = |c: char| c.is_ascii_alphanumeric() || "-.:[]_".contains(c);
-        !host.is_empty() && host.chars().all(is_good)
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || "-.:[]_".contains(c);
+        !host.is_empty() && host.chars().all(is_valid)
     };
     if !url.is_empty() && !host.is_some_and(is_host) {
-        let problem = "must be a URL with only a host and an optional port, such as https://host:443";
-        return Err(Refusal::argument(field.name, problem));
+        let problem =
+            "must be a URL with only a host and an optional port, such as https://host:443";
+        return Err(RequestError::argument(field.name, problem));
     }
     let address = host.and_then(|host| host.parse::<std::net::SocketAddr>().ok());
     let is_local = address.is_some_and(|address| address.ip().is_loopback());
-    *kept = url;
+    *stored = url;
     Ok((is_plain && !is_local).then(|| {
         format!(
             "{}: the endpoint does not use TLS, so anyone on the network path can read and \
@@ -351,7 +355,7 @@ pub(crate) fn change_address(
 }
 
 /// Returns the `max_retries` field. `Some(None)` selects the default.
-pub(crate) fn retries(request: &Request<'_>) -> Result<Option<Option<u32>>, Refusal> {
+pub(crate) fn retries(request: &Request<'_>) -> Result<Option<Option<u32>>, RequestError> {
     let Some(text) = request.text(&RETRIES)? else {
         return Ok(None);
     };
@@ -363,34 +367,37 @@ pub(crate) fn retries(request: &Request<'_>) -> Result<Option<Option<u32>>, Refu
         .ok()
         .filter(|number| *number <= AWS_RETRIES_MAX);
     let problem = format!("must be 0 to {AWS_RETRIES_MAX}, or -1 for the default");
-    let number = number.ok_or_else(|| Refusal::argument(RETRIES.name, problem))?;
+    let number = number.ok_or_else(|| RequestError::argument(RETRIES.name, problem))?;
     Ok(Some(Some(number)))
 }
 
-pub(crate) fn shown_retries(retries: Option<u32>) -> i64 {
+pub(crate) fn retries_for_response(retries: Option<u32>) -> i64 {
     retries.map_or(-1, i64::from)
 }
 
-pub(super) fn read_lease(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let lease = request.get::<Lease>("")?.ok_or(NOT_FOUND)?;
-    let time = |seconds| json::go_duration(Some(lifetime(seconds).unwrap_or(Ttl::ZERO)));
-    let shown = json!({ LEASE.name: time(lease.default_s), LEASE_MAX.name: time(lease.max_s) });
-    Ok(Reply::json(shown.to_string()))
+pub(super) fn read_lease(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let lease = request.get::<LeaseConfig>("")?.ok_or(NOT_FOUND)?;
+    let time = |seconds| json::go_duration(Some(optional_ttl(seconds).unwrap_or(Ttl::ZERO)));
+    let data = json!({ LEASE.name: time(lease.default_s), LEASE_MAX.name: time(lease.max_s) });
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write_lease(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut lease = Lease::default();
+pub(super) fn write_lease(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut lease = LeaseConfig::default();
     for (field, seconds) in [
         (&LEASE, &mut lease.default_s),
         (&LEASE_MAX, &mut lease.max_s),
     ] {
         if request.is_negative(field) {
-            return Err(Refusal::argument(field.name, "must not be negative"));
+            return Err(RequestError::argument(field.name, "must not be negative"));
         }
         *seconds = request.duration(field)?.map_or(0, Ttl::as_seconds);
     }
     if lease.max_s > 0 && lease.default_s > lease.max_s {
-        return Err(Refusal::argument(LEASE.name, "must not exceed lease_max"));
+        return Err(RequestError::argument(
+            LEASE.name,
+            "must not exceed lease_max",
+        ));
     }
     request.put("", &lease)?;
     Ok(Reply::default())

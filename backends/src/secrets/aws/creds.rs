@@ -6,19 +6,19 @@ use prost::Message;
 use serde_json::{Value, json};
 use tenure_core::{
     lease::credential::{self, NewCredential},
-    refusal::Refusal,
+    request_error::RequestError,
     state::{CredentialQueue, CredentialRecord, Credentials, ReadError, Table},
     types::{Path, Secret, Ttl, TtlRequest},
 };
 
 use super::{
-    config::{Lease, Root},
+    config::{LeaseConfig, RootConfig},
     role::{ASSUMED_ROLE, FEDERATION_TOKEN, IAM_USER, Role},
 };
 use crate::{
-    aws::{AwsAction, AwsCall, AwsMaking, AwsQuestion, AwsValues, EndedAwsUser},
+    aws::{AwsAction, AwsCall, AwsCredentialSteps, AwsOperation, AwsUserRevocation, AwsValues},
     backend::Reply,
-    credentials::unreachable,
+    credentials::external_unreachable,
     fields::{Field, FieldKind},
     limits::{AWS_MISSING_USER_MS_MAX, AWS_STS_TTL_S_DEFAULT},
     name_template,
@@ -60,7 +60,7 @@ pub(super) const FIELDS: &[Field] = &[ROLE_ARN, SESSION_NAME, TTL, MFA_CODE];
 
 /// The data needed to revoke an IAM user.
 #[derive(Clone, PartialEq, prost::Message)]
-struct User {
+struct IssuedUser {
     #[prost(string, tag = "1")]
     name: String,
     /// The ID of the account in which the user is created.
@@ -70,35 +70,35 @@ struct User {
 
 /// Returns the account ID of any IAM user that is not yet revoked, or `None` if there is no such
 /// user.
-pub(super) fn account_of_users(request: &Request<'_>) -> Result<Option<String>, Refusal> {
+pub(super) fn issued_users_account(request: &Request<'_>) -> Result<Option<String>, RequestError> {
     let view = request.context.view;
     let connection = credential::connection_key(view, request.mount.id, CONNECTION);
-    let range = CredentialQueue::of_connection(&connection);
+    let range = CredentialQueue::connection_range(&connection);
     let Some(first) = view.scan::<CredentialQueue>(range, 1)?.pop() else {
         return Ok(None);
     };
     let row = view.get::<Credentials>(&first.key.lease)?;
-    let user = row.map(|row| user_of(&row.value)).transpose()?;
+    let user = row.map(|row| decode_user(&row.value)).transpose()?;
     Ok(user.map(|user| user.account))
 }
 
-fn user_of(record: &CredentialRecord) -> Result<User, ReadError> {
-    let user = User::decode(record.data.expose().as_slice());
+fn decode_user(record: &CredentialRecord) -> Result<IssuedUser, ReadError> {
+    let user = IssuedUser::decode(record.data.expose().as_slice());
     user.map_err(|_| ReadError::Malformed {
         table: Credentials::NAME,
     })
 }
 
 /// Replaces characters that AWS does not allow in names with underscores.
-fn plain(text: &str) -> String {
-    let is_good = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c);
+fn sanitize(text: &str) -> String {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c);
     text.chars()
-        .map(|c| if is_good(c) { c } else { '_' })
+        .map(|c| if is_allowed(c) { c } else { '_' })
         .collect()
 }
 
 /// Generates a user or session name from the template.
-fn name(
+fn generate_name(
     template: &str,
     kind: &str,
     role: &str,
@@ -106,18 +106,18 @@ fn name(
 ) -> Result<String, String> {
     let caller = request.caller;
     let display = caller.map_or("", |caller| caller.entry().record().display_name.as_str());
-    let (display, role) = (plain(display), plain(role));
+    let (display, role) = (sanitize(display), sanitize(role));
     let entries = [
         ("Type", kind),
         ("DisplayName", display.as_str()),
         ("PolicyName", role.as_str()),
     ];
     let name = name_template::render(template, entries, request.context.now, request.random)?;
-    let longest = if kind == SESSION { 32 } else { 64 };
-    match (2..=longest).contains(&name.len()) && plain(&name) == name {
+    let max_len = if kind == SESSION { 32 } else { 64 };
+    match (2..=max_len).contains(&name.len()) && sanitize(&name) == name {
         true => Ok(name),
         false => Err(format!(
-            "a name must be 2 to {longest} characters: letters, digits or any of +=,.@_-"
+            "a name must be 2 to {max_len} characters: letters, digits or any of +=,.@_-"
         )),
     }
 }
@@ -127,54 +127,55 @@ pub(super) fn check_template(
     field: &str,
     template: &str,
     request: &mut Request<'_>,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     for kind in [USER, SESSION] {
-        name_template::check(field, || name(template, kind, "role", request))?;
+        name_template::check(field, || generate_name(template, kind, "role", request))?;
     }
     Ok(())
 }
 
 /// Handles `creds/{name}`.
-pub(super) fn make(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    make_below("creds", request)
+pub(super) fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    issue_at("creds", request)
 }
 
 /// Handles `sts/{name}`.
-pub(super) fn make_sts(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    make_below("sts", request)
+pub(super) fn issue_sts(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    issue_at("sts", request)
 }
 
-fn make_below(folder: &str, request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn issue_at(prefix: &str, request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role_name = request.segment("name");
     let role = request.get::<Role>(role_name)?;
-    let role = role.ok_or_else(|| Refusal::invalid("unknown role"))?;
-    let root = Root::of(request)?;
-    let path = format!("{}/{folder}/{role_name}", request.mount.path.as_str());
-    let path = Path::parse(&path).map_err(|error| Refusal::argument("path", error))?;
+    let role = role.ok_or_else(|| RequestError::invalid("unknown role"))?;
+    let root = RootConfig::load(request)?;
+    let path = format!("{}/{prefix}/{role_name}", request.mount.path.as_str());
+    let path = Path::parse(&path).map_err(|error| RequestError::argument("path", error))?;
     match role.kind.as_str() {
-        IAM_USER => make_user(request, (role_name, &role), &root, path),
-        _ => make_session(request, (role_name, &role), &root, path),
+        IAM_USER => issue_user(request, (role_name, &role), &root, path),
+        _ => issue_session(request, (role_name, &role), &root, path),
     }
 }
 
-fn make_user(
+fn issue_user(
     request: &mut Request<'_>,
     (role_name, role): (&str, &Role),
-    root: &Root,
+    root: &RootConfig,
     path: Path,
-) -> Result<Reply, Refusal> {
-    let user = name(root.template(), USER, role_name, request);
-    let user = user.map_err(|problem| Refusal::argument("username_template", problem))?;
-    let (ttl, max_ttl) = Lease::of(request)?;
+) -> Result<Reply, RequestError> {
+    let user = generate_name(root.template(), USER, role_name, request);
+    let user = user.map_err(|problem| RequestError::argument("username_template", problem))?;
+    let (ttl, max_ttl) = LeaseConfig::load(request)?;
     // Record the account ID. By revocation time, the root credentials may belong to another
     // account, which would not find the user.
-    let identity = request.ask_aws(AwsCall {
+    let identity = request.call_aws(AwsCall {
         account: root.account(),
-        asked: AwsQuestion::Action(AwsAction::sts("GetCallerIdentity")),
+        operation: AwsOperation::Action(AwsAction::sts("GetCallerIdentity")),
     })?;
     let account = identity.get("Account").filter(|id| !id.is_empty());
-    let account = account.ok_or_else(|| unreachable("the response contains no account ID"))?;
-    let data = User {
+    let account =
+        account.ok_or_else(|| external_unreachable("the response contains no account ID"))?;
+    let data = IssuedUser {
         name: user.clone(),
         account: account.to_owned(),
     };
@@ -187,10 +188,10 @@ fn make_user(
         max_ttl,
         renewable: true,
     };
-    let making = AwsMaking {
+    let steps = AwsCredentialSteps {
         account: root.account(),
-        actions: actions_of_user(&user, role_name, role),
-        shown: |values| {
+        actions: create_user_actions(&user, role_name, role),
+        to_json: |values| {
             let keys = json!({
                 "access_key": values.get("AccessKeyId")?,
                 "secret_key": values.get("SecretAccessKey")?,
@@ -199,7 +200,7 @@ fn make_user(
             Some(keys.to_string())
         },
     };
-    let granted = request.issue(new, |_| making)?;
+    let granted = request.issue(new, |_| steps)?;
     Ok(Reply {
         warnings: granted.warnings,
         lease: Some(granted.info),
@@ -209,34 +210,36 @@ fn make_user(
 
 /// Returns the actions that create an IAM user. Permissions are attached before the access key is
 /// created.
-fn actions_of_user(user: &str, role_name: &str, role: &Role) -> Vec<AwsAction> {
-    let of_user = |name| AwsAction::iam(name).with("UserName", user);
+fn create_user_actions(user: &str, role_name: &str, role: &Role) -> Vec<AwsAction> {
+    let user_action = |name| AwsAction::iam(name).with("UserName", user);
     let mut actions = vec![
-        of_user("CreateUser")
+        user_action("CreateUser")
             .with("Path", role.path.clone())
             .with("PermissionsBoundary", role.boundary.clone())
             .with_tags(role.tags.iter()),
     ];
     let policies = role.policy_arns.iter();
-    actions.extend(policies.map(|arn| of_user("AttachUserPolicy").with("PolicyArn", arn.clone())));
+    actions
+        .extend(policies.map(|arn| user_action("AttachUserPolicy").with("PolicyArn", arn.clone())));
     if !role.document.is_empty() {
-        let put = of_user("PutUserPolicy").with("PolicyName", plain(role_name));
+        let put = user_action("PutUserPolicy").with("PolicyName", sanitize(role_name));
         actions.push(put.with("PolicyDocument", role.document.clone()));
     }
     let groups = role.groups.iter();
-    actions.extend(groups.map(|group| of_user("AddUserToGroup").with("GroupName", group.clone())));
-    actions.push(of_user("CreateAccessKey"));
+    actions
+        .extend(groups.map(|group| user_action("AddUserToGroup").with("GroupName", group.clone())));
+    actions.push(user_action("CreateAccessKey"));
     actions
 }
 
 /// Issues temporary credentials. They expire on their own and cannot be revoked early.
-fn make_session(
+fn issue_session(
     request: &mut Request<'_>,
     (role_name, role): (&str, &Role),
-    root: &Root,
+    root: &RootConfig,
     path: Path,
-) -> Result<Reply, Refusal> {
-    let ttl = life_of_session(request, role)?;
+) -> Result<Reply, RequestError> {
+    let ttl = session_ttl(request, role)?;
     let seconds = ttl.as_seconds().to_string();
     let action = match role.kind.as_str() {
         ASSUMED_ROLE => AwsAction::sts("AssumeRole")
@@ -255,20 +258,21 @@ fn make_session(
     let action = match role.kind.as_str() {
         ASSUMED_ROLE => {
             let name = session_name(request, root, (USER, role_name))?;
-            action.with_drawn("RoleSessionName", name)
+            action.with_random("RoleSessionName", name)
         }
         FEDERATION_TOKEN => {
             let name = session_name(request, root, (SESSION, role_name))?;
-            action.with_drawn("Name", name)
+            action.with_random("Name", name)
         }
         _ => action,
     };
-    let values = request.ask_aws(AwsCall {
+    let values = request.call_aws(AwsCall {
         account: root.account(),
-        asked: AwsQuestion::Action(action),
+        operation: AwsOperation::Action(action),
     })?;
-    let keys = shown_session(values, ttl).ok_or_else(|| unreachable("the response contains no credentials"))?;
-    let granted = request.lend(path, ttl)?;
+    let keys = session_json(values, ttl)
+        .ok_or_else(|| external_unreachable("the response contains no credentials"))?;
+    let granted = request.issue_fixed_lease(path, ttl)?;
     Ok(Reply {
         warnings: granted.warnings,
         lease: Some(granted.info),
@@ -276,7 +280,7 @@ fn make_session(
     })
 }
 
-fn shown_session(values: &AwsValues, ttl: Ttl) -> Option<Value> {
+fn session_json(values: &AwsValues, ttl: Ttl) -> Option<Value> {
     let token = values.get("SessionToken")?;
     let mut keys = BTreeMap::from([
         ("access_key", json!(values.get("AccessKeyId")?)),
@@ -291,28 +295,28 @@ fn shown_session(values: &AwsValues, ttl: Ttl) -> Option<Value> {
     Some(json!(keys))
 }
 
-fn life_of_session(request: &Request<'_>, role: &Role) -> Result<Ttl, Refusal> {
+fn session_ttl(request: &Request<'_>, role: &Role) -> Result<Ttl, RequestError> {
     if request.is_negative(&TTL) {
-        return Err(Refusal::argument(TTL.name, "must not be negative"));
+        return Err(RequestError::argument(TTL.name, "must not be negative"));
     }
-    let asked = request.duration(&TTL)?.filter(|ttl| !ttl.is_zero());
-    let usual = Ttl::from_seconds(AWS_STS_TTL_S_DEFAULT).unwrap_or_default();
-    let ttl = asked.or(role.default_ttl()).unwrap_or(usual);
-    let longest = request.mount.bounds(request.context.ttl).max_ttl();
-    let longest = role.max_ttl().map_or(longest, |max| max.min(longest));
-    Ok(ttl.min(longest))
+    let requested = request.duration(&TTL)?.filter(|ttl| !ttl.is_zero());
+    let default_ttl = Ttl::from_seconds(AWS_STS_TTL_S_DEFAULT).unwrap_or_default();
+    let ttl = requested.or(role.default_ttl()).unwrap_or(default_ttl);
+    let max_ttl = request.mount.effective_ttls(request.context.ttl).max_ttl();
+    let max_ttl = role.max_ttl().map_or(max_ttl, |max| max.min(max_ttl));
+    Ok(ttl.min(max_ttl))
 }
 
-fn role_arn(request: &Request<'_>, role: &Role) -> Result<String, Refusal> {
-    let asked = request.text(&ROLE_ARN)?.filter(|arn| !arn.is_empty());
-    match (asked, role.role_arns.as_slice()) {
+fn role_arn(request: &Request<'_>, role: &Role) -> Result<String, RequestError> {
+    let requested = request.text(&ROLE_ARN)?.filter(|arn| !arn.is_empty());
+    match (requested, role.role_arns.as_slice()) {
         (Some(arn), allowed) if allowed.contains(&arn) => Ok(arn),
-        (Some(_), _) => Err(Refusal::argument(
+        (Some(_), _) => Err(RequestError::argument(
             ROLE_ARN.name,
             "is not in the role's role_arns",
         )),
         (None, [arn]) => Ok(arn.clone()),
-        (None, _) => Err(Refusal::argument(
+        (None, _) => Err(RequestError::argument(
             ROLE_ARN.name,
             "is required because the role has several role_arns",
         )),
@@ -322,31 +326,34 @@ fn role_arn(request: &Request<'_>, role: &Role) -> Result<String, Refusal> {
 /// Returns the requested session name, or generates one.
 fn session_name(
     request: &mut Request<'_>,
-    root: &Root,
+    root: &RootConfig,
     (kind, role_name): (&str, &str),
-) -> Result<String, Refusal> {
-    let asked = request.text(&SESSION_NAME)?.filter(|name| !name.is_empty());
-    if let Some(asked) = asked.filter(|_| kind == USER) {
-        return match (2..=64).contains(&asked.len()) && plain(&asked) == asked {
-            true => Ok(asked),
-            false => Err(Refusal::argument(
+) -> Result<String, RequestError> {
+    let requested = request.text(&SESSION_NAME)?.filter(|name| !name.is_empty());
+    if let Some(requested) = requested.filter(|_| kind == USER) {
+        return match (2..=64).contains(&requested.len()) && sanitize(&requested) == requested {
+            true => Ok(requested),
+            false => Err(RequestError::argument(
                 SESSION_NAME.name,
                 "must be 2 to 64 characters: letters, digits or any of +=,.@_-",
             )),
         };
     }
-    let name = name(root.template(), kind, role_name, request);
-    name.map_err(|problem| Refusal::argument("username_template", problem))
+    let name = generate_name(root.template(), kind, role_name, request);
+    name.map_err(|problem| RequestError::argument("username_template", problem))
 }
 
 /// Returns how to revoke the IAM user of a credential record.
-pub(crate) fn end(scope: &Scope<'_>, record: &CredentialRecord) -> Result<EndedAwsUser, Refusal> {
-    let user = user_of(record)?;
-    let known_from = record.created.saturating_add_ms(AWS_MISSING_USER_MS_MAX);
-    Ok(EndedAwsUser {
-        account: Root::of(scope)?.account(),
+pub(crate) fn revocation(
+    scope: &Scope<'_>,
+    record: &CredentialRecord,
+) -> Result<AwsUserRevocation, RequestError> {
+    let user = decode_user(record)?;
+    let propagated_at = record.created.saturating_add_ms(AWS_MISSING_USER_MS_MAX);
+    Ok(AwsUserRevocation {
+        account: RootConfig::load(scope)?.account(),
         name: user.name,
-        made_in: user.account,
-        missing_is_gone: known_from <= scope.context.now,
+        account_id: user.account,
+        missing_means_deleted: propagated_at <= scope.context.now,
     })
 }

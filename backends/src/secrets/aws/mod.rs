@@ -13,18 +13,18 @@ use crate::{
     aws_unsupported::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
-    backend::{Backend, Endpoint, Kind, Verb},
+    backend::{Backend, Endpoint, MountKind, Verb},
     refusals::NO_SUCH_PATH,
     unsupported::Unsupported,
 };
 
-pub(crate) use self::creds::end;
+pub(crate) use self::creds::revocation;
 
 /// Configuration fields shared with the AWS auth method.
 pub(crate) mod settings {
     pub(crate) use super::config::{
-        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, change_address, change_keys,
-        change_region, retries, shown_retries,
+        IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, retries, retries_for_response,
+        update_endpoint, update_keys, update_region,
     };
 }
 
@@ -43,7 +43,7 @@ const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
 /// The engine.
 pub static BACKEND: Backend = Backend {
     name: "aws",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: None,
     built_in: false,
     help: "Issues AWS credentials. A role of type iam_user creates an IAM user for each \
@@ -90,12 +90,7 @@ pub static BACKEND: Backend = Backend {
                 "Configure the lease settings for IAM users.",
             )
         },
-        Endpoint::new(
-            Verb::List,
-            "roles",
-            role::list,
-            "List all roles.",
-        ),
+        Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
         Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
         Endpoint {
             fields: role::FIELDS,
@@ -120,7 +115,7 @@ pub static BACKEND: Backend = Backend {
             ..Endpoint::new(
                 Verb::Read,
                 "creds/{name}",
-                creds::make,
+                creds::issue,
                 "Generate leased credentials for a role.",
             )
         },
@@ -129,7 +124,7 @@ pub static BACKEND: Backend = Backend {
             ..Endpoint::new(
                 Verb::Write,
                 "creds/{name}",
-                creds::make,
+                creds::issue,
                 "Generate leased credentials for a role, with the parameters in the body \
                  instead of the URL.",
             )
@@ -139,7 +134,7 @@ pub static BACKEND: Backend = Backend {
             ..Endpoint::new(
                 Verb::Read,
                 "sts/{name}",
-                creds::make_sts,
+                creds::issue_sts,
                 "Generate leased credentials for a role. Equivalent to creds/.",
             )
         },
@@ -148,7 +143,7 @@ pub static BACKEND: Backend = Backend {
             ..Endpoint::new(
                 Verb::Write,
                 "sts/{name}",
-                creds::make_sts,
+                creds::issue_sts,
                 "Generate leased credentials for a role. Equivalent to creds/.",
             )
         },

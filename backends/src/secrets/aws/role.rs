@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tenure_core::{refusal::Refusal, types::Ttl};
+use tenure_core::{request_error::RequestError, types::Ttl};
 
-use super::config::lifetime;
+use super::config::optional_ttl;
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
@@ -142,15 +142,15 @@ impl Record for Role {
 
 impl Role {
     pub fn default_ttl(&self) -> Option<Ttl> {
-        lifetime(self.default_ttl_s)
+        optional_ttl(self.default_ttl_s)
     }
 
     pub fn max_ttl(&self) -> Option<Ttl> {
-        lifetime(self.max_ttl_s)
+        optional_ttl(self.max_ttl_s)
     }
 
-    fn change(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
-        for (field, kept) in [
+    fn update(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
+        for (field, stored) in [
             (&KIND, &mut self.kind),
             (&BOUNDARY, &mut self.boundary),
             (&PATH, &mut self.path),
@@ -158,25 +158,25 @@ impl Role {
             (&MFA_SERIAL, &mut self.mfa_serial),
         ] {
             if let Some(text) = request.text(field)? {
-                *kept = text;
+                *stored = text;
             }
         }
-        for (field, kept) in [
+        for (field, stored) in [
             (&ROLE_ARNS, &mut self.role_arns),
             (&POLICY_ARNS, &mut self.policy_arns),
             (&GROUPS, &mut self.groups),
         ] {
             if let Some(texts) = request.texts(field)? {
-                *kept = texts;
+                *stored = texts;
             }
         }
-        for (field, kept) in [
+        for (field, stored) in [
             (&TAGS, &mut self.tags),
             (&SESSION_TAGS, &mut self.session_tags),
         ] {
             if let Some(tags) = request.map(field)? {
                 let tags = tags.into_iter();
-                *kept = tags
+                *stored = tags
                     .filter_map(|(name, value)| Some((name, value?)))
                     .collect();
             }
@@ -186,7 +186,7 @@ impl Role {
             (&MAX_TTL, &mut self.max_ttl_s),
         ] {
             if request.is_negative(field) {
-                return Err(Refusal::argument(field.name, "must not be negative"));
+                return Err(RequestError::argument(field.name, "must not be negative"));
             }
             if let Some(ttl) = request.duration(field)? {
                 *seconds = ttl.as_seconds();
@@ -199,14 +199,14 @@ impl Role {
     }
 
     /// Rejects invalid combinations of fields.
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), RequestError> {
         if self.kind.is_empty() {
-            return Err(Refusal::argument(KIND.name, "this field is required"));
+            return Err(RequestError::argument(KIND.name, "this field is required"));
         }
         let has_policy = !self.policy_arns.is_empty() || !self.document.is_empty();
         let (is_user, is_role) = (self.kind == IAM_USER, self.kind == ASSUMED_ROLE);
         let only_for = |kind: &str| format!("is valid only for credential_type {kind}");
-        let wrong = [
+        let checks = [
             (
                 &ROLE_ARNS,
                 !self.role_arns.is_empty() && !is_role,
@@ -243,13 +243,15 @@ impl Role {
                 &POLICY_ARNS,
                 self.kind == SESSION_TOKEN && has_policy,
                 "policies cannot restrict session_token credentials, which have all \
-                 permissions of config/root".to_owned(),
+                 permissions of config/root"
+                    .to_owned(),
             ),
             (
                 &POLICY_ARNS,
                 self.kind == FEDERATION_TOKEN && !has_policy,
                 "federation_token requires a policy; otherwise the credentials would have \
-                 all permissions of config/root".to_owned(),
+                 all permissions of config/root"
+                    .to_owned(),
             ),
             (
                 &ROLE_ARNS,
@@ -267,13 +269,13 @@ impl Role {
                 "must not exceed max_sts_ttl".to_owned(),
             ),
         ];
-        match wrong.into_iter().find(|(_, is_wrong, _)| *is_wrong) {
-            Some((field, _, problem)) => Err(Refusal::argument(field.name, problem)),
+        match checks.into_iter().find(|(_, is_invalid, _)| *is_invalid) {
+            Some((field, _, problem)) => Err(RequestError::argument(field.name, problem)),
             None => Ok(()),
         }
     }
 
-    fn shown(&self) -> Value {
+    fn to_json(&self) -> Value {
         json!({
             KIND.name: self.kind,
             ROLE_ARNS.name: self.role_arns,
@@ -294,61 +296,63 @@ impl Role {
 
 /// Returns whether `path` is a valid IAM path.
 fn is_path(path: &str) -> bool {
-    let is_whole = path == "/" || path.len() > 2 && path.starts_with('/') && path.ends_with('/');
-    is_whole && path.len() <= 512 && path.bytes().all(|byte| byte.is_ascii_graphic())
+    let is_delimited =
+        path == "/" || path.len() > 2 && path.starts_with('/') && path.ends_with('/');
+    is_delimited && path.len() <= 512 && path.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 /// Validates a policy document and removes whitespace outside strings, which counts against AWS's
 /// size limits.
-fn compact(document: &str) -> Result<String, Refusal> {
-    let wrong = |problem: &str| Refusal::argument(DOCUMENT.name, problem);
+fn compact(document: &str) -> Result<String, RequestError> {
+    let invalid = |problem: &str| RequestError::argument(DOCUMENT.name, problem);
     if document.trim().is_empty() {
         return Ok(String::new());
     }
     if document.len() > AWS_POLICY_BYTES_MAX {
-        return Err(wrong("is too long"));
+        return Err(invalid("is too long"));
     }
-    let parsed: Value = serde_json::from_str(document).map_err(|_| wrong("must be valid JSON"))?;
+    let parsed: Value =
+        serde_json::from_str(document).map_err(|_| invalid("must be valid JSON"))?;
     if !parsed.is_object() {
-        return Err(wrong("must be a JSON object"));
+        return Err(invalid("must be a JSON object"));
     }
-    let (mut is_text, mut is_escaped) = (false, false);
-    let kept = document.chars().filter(|c| {
-        let keep = is_text || !c.is_ascii_whitespace();
-        match (*c, is_text) {
+    let (mut in_string, mut is_escaped) = (false, false);
+    let compacted = document.chars().filter(|c| {
+        let keep = in_string || !c.is_ascii_whitespace();
+        match (*c, in_string) {
             _ if is_escaped => is_escaped = false,
             ('\\', true) => is_escaped = true,
-            ('"', _) => is_text = !is_text,
+            ('"', _) => in_string = !in_string,
             _ => {}
         }
         keep
     });
-    Ok(kept.collect())
+    Ok(compacted.collect())
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<Role>(scope.segment("name"))?.is_some())
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Role>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = request.get::<Role>(request.segment("name"))?;
-    Ok(Reply::json(role.ok_or(NOT_FOUND)?.shown().to_string()))
+    Ok(Reply::json(role.ok_or(NOT_FOUND)?.to_json().to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let mut role = request.get::<Role>(name)?.unwrap_or_default();
-    role.change(request)?;
+    role.update(request)?;
     role.check()?;
     request.put(name, &role)?;
     Ok(Reply::default())
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name").to_owned();
     request.delete::<Role>(&name);
     Ok(Reply::default())
@@ -359,17 +363,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_policy_keeps_what_is_in_its_texts() {
+    fn compact_preserves_string_contents() {
         let document = "{ \"a\" : \"b \\\" c\\\\\" ,\n \"d\": [ 1, 2 ] }";
         assert_eq!(compact(document).unwrap(), r#"{"a":"b \" c\\","d":[1,2]}"#);
-        for wrong in ["[]", "{", "x"] {
-            assert!(compact(wrong).is_err(), "{wrong}");
+        for invalid in ["[]", "{", "x"] {
+            assert!(compact(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn paths_are_those_of_iam() {
-        for (path, is_good) in [
+    fn iam_paths_are_validated() {
+        for (path, is_valid) in [
             ("/", true),
             ("/a/", true),
             ("/a/b/", true),
@@ -378,7 +382,7 @@ mod tests {
             ("//", false),
             ("/ä/", false),
         ] {
-            assert_eq!(is_path(path), is_good, "{path}");
+            assert_eq!(is_path(path), is_valid, "{path}");
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::{cell::RefCell, rc::Rc};
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{Credentials, Leases},
     token::Plan,
     types::{Secret, Ttl},
@@ -12,21 +12,21 @@ use tenure_core::{
 
 use super::*;
 use crate::{
-    EndedCredential, Reply,
-    aws::{AwsAnswer, AwsCall, AwsQuestion, AwsValues},
-    end_of,
-    follow_up::{FollowUp, Making},
+    CredentialRevocation, Reply,
+    aws::{AwsCall, AwsOperation, AwsOutcome, AwsValues},
+    credential_revocation,
+    follow_up::{CreateCredential, FollowUp},
     testing::*,
 };
 
-fn values(pairs: &[(&str, &str)]) -> AwsAnswer {
+fn values(pairs: &[(&str, &str)]) -> AwsOutcome {
     let pairs = pairs.iter();
     let pairs = pairs.map(|(name, value)| ((*name).to_owned(), Secret::new((*value).to_owned())));
-    AwsAnswer::Done(AwsValues::new(pairs.collect()))
+    AwsOutcome::Done(AwsValues::new(pairs.collect()))
 }
 
-fn refused(code: &str) -> AwsAnswer {
-    AwsAnswer::Refused {
+fn rejection(code: &str) -> AwsOutcome {
+    AwsOutcome::Refused {
         code: code.to_owned(),
         message: "no".to_owned(),
     }
@@ -37,23 +37,23 @@ const NOW: &str = "2023-11-14T22:13:20Z";
 
 /// A mock IAM user. Any of its keys can list, create and delete keys.
 #[derive(Clone, Default)]
-struct User {
+struct MockIamUser {
     keys: Rc<RefCell<Vec<String>>>,
-    made: Rc<RefCell<u32>>,
+    created_count: Rc<RefCell<u32>>,
     /// Simulates a node crash after the key is created but before the response arrives.
-    dies: Rc<RefCell<bool>>,
+    crashes: Rc<RefCell<bool>>,
     /// Makes AWS reject key creation.
-    refuses: Rc<RefCell<bool>>,
+    rejects_create: Rc<RefCell<bool>>,
 }
 
-impl User {
-    fn answer(&self, call: &AwsCall) -> AwsAnswer {
+impl MockIamUser {
+    fn respond(&self, call: &AwsCall) -> AwsOutcome {
         let caller = call.account.keys.as_ref().map(|keys| keys.id.clone());
         let mut keys = self.keys.borrow_mut();
         if !caller.is_some_and(|caller| keys.contains(&caller)) {
-            return refused("InvalidClientTokenId");
+            return rejection("InvalidClientTokenId");
         }
-        let AwsQuestion::Action(action) = &call.asked else {
+        let AwsOperation::Action(action) = &call.operation else {
             return values(&[]);
         };
         match action.name {
@@ -74,14 +74,14 @@ impl User {
                 )
             }
             "GetCallerIdentity" => values(&[("Account", "1")]),
-            "CreateAccessKey" if *self.refuses.borrow() => refused("AccessDenied"),
-            "CreateAccessKey" if keys.len() == 2 => refused("LimitExceeded"),
+            "CreateAccessKey" if *self.rejects_create.borrow() => rejection("AccessDenied"),
+            "CreateAccessKey" if keys.len() == 2 => rejection("LimitExceeded"),
             "CreateAccessKey" => {
-                *self.made.borrow_mut() += 1;
-                let id = format!("K{}", self.made.borrow());
+                *self.created_count.borrow_mut() += 1;
+                let id = format!("K{}", self.created_count.borrow());
                 keys.push(id.clone());
-                match self.dies.replace(false) {
-                    true => AwsAnswer::Unreachable("the node died".to_owned()),
+                match self.crashes.replace(false) {
+                    true => AwsOutcome::Unreachable("the node died".to_owned()),
                     false => values(&[("AccessKeyId", &id), ("SecretAccessKey", "drawn")]),
                 }
             }
@@ -95,26 +95,26 @@ impl User {
     }
 }
 
-fn world() -> (TestCluster, User) {
-    let (mut world, user) = (TestCluster::new(1), User::default());
+fn cluster() -> (TestCluster, MockIamUser) {
+    let (mut cluster, user) = (TestCluster::new(1), MockIamUser::default());
     user.keys.borrow_mut().push("K0".to_owned());
-    let answering = user.clone();
-    world.aws = Box::new(move |call| answering.answer(call));
-    world.mount("aws", &BACKEND);
+    let mock = user.clone();
+    cluster.aws = Box::new(move |call| mock.respond(call));
+    cluster.mount("aws", &BACKEND);
     let root = json!({"access_key": "K0", "secret_key": "canary", "region": "eu-west-1"});
-    world.write("aws/config/root", root).unwrap();
-    (world, user)
+    cluster.write("aws/config/root", root).unwrap();
+    (cluster, user)
 }
 
 #[test]
-fn the_configuration_is_shown_without_its_secret() {
-    let (mut world, _) = world();
-    let shown = world.read("aws/config/root").unwrap();
+fn config_read_omits_secret_key() {
+    let (mut world, _) = cluster();
+    let data = world.read("aws/config/root").unwrap();
     assert_eq!(
-        (&shown["access_key"], &shown["max_retries"]),
+        (&data["access_key"], &data["max_retries"]),
         (&json!("K0"), &json!(-1))
     );
-    assert!(!shown.to_string().contains("canary"), "{shown}");
+    assert!(!data.to_string().contains("canary"), "{data}");
     for (change, field) in [
         (json!({"access_key": "K1"}), "secret_key"),
         (json!({"access_key": "", "secret_key": "s"}), "access_key"),
@@ -124,20 +124,23 @@ fn the_configuration_is_shown_without_its_secret() {
         (json!({"max_retries": 100}), "max_retries"),
         (json!({"username_template": "same"}), "username_template"),
     ] {
-        let refused = world.write("aws/config/root", change).unwrap_err();
+        let error = world.write("aws/config/root", change).unwrap_err();
         assert!(
-            refused.to_string().starts_with(&format!("{field}: ")),
-            "{refused}"
+            error.to_string().starts_with(&format!("{field}: ")),
+            "{error}"
         );
     }
-    for (given, kept) in [("localhost", "https://localhost"), ("", "")] {
+    for (given, stored) in [("localhost", "https://localhost"), ("", "")] {
         let change = json!({"iam_endpoint": given, "max_retries": 1});
         world.write("aws/config/root", change).unwrap();
-        assert_eq!(world.read("aws/config/root").unwrap()["iam_endpoint"], kept);
+        assert_eq!(
+            world.read("aws/config/root").unwrap()["iam_endpoint"],
+            stored
+        );
     }
-    let shown = world.read("aws/config/root").unwrap();
+    let data = world.read("aws/config/root").unwrap();
     assert_eq!(
-        (&shown["access_key"], &shown["max_retries"]),
+        (&data["access_key"], &data["max_retries"]),
         (&json!("K0"), &json!(1))
     );
     world
@@ -151,8 +154,8 @@ fn the_configuration_is_shown_without_its_secret() {
 }
 
 #[test]
-fn a_role_holds_what_goes_together() {
-    let (mut world, _) = world();
+fn role_rejects_invalid_field_combinations() {
+    let (mut world, _) = cluster();
     for (role, field) in [
         (json!({}), "credential_type"),
         (
@@ -177,10 +180,10 @@ fn a_role_holds_what_goes_together() {
             "iam_groups",
         ),
     ] {
-        let refused = world.write("aws/roles/r", role).unwrap_err();
+        let error = world.write("aws/roles/r", role).unwrap_err();
         assert!(
-            refused.to_string().starts_with(&format!("{field}: ")),
-            "{refused}"
+            error.to_string().starts_with(&format!("{field}: ")),
+            "{error}"
         );
     }
     let role = json!({
@@ -190,17 +193,17 @@ fn a_role_holds_what_goes_together() {
         "policy_document": "{ \"a\": 1 }",
     });
     world.write("aws/roles/r", role).unwrap();
-    let shown = world.read("aws/roles/r").unwrap();
-    assert_eq!(shown["policy_arns"], json!(["a", "b"]));
-    assert_eq!(shown["iam_tags"], json!({"team": "shop", "x": ""}));
-    assert_eq!(shown["policy_document"], r#"{"a":1}"#);
+    let data = world.read("aws/roles/r").unwrap();
+    assert_eq!(data["policy_arns"], json!(["a", "b"]));
+    assert_eq!(data["iam_tags"], json!({"team": "shop", "x": ""}));
+    assert_eq!(data["policy_document"], r#"{"a":1}"#);
     assert_eq!(world.list("aws/roles").unwrap(), ["r"]);
 }
 
 /// Checks the planned actions: the access key is created last and goes into the response.
 #[test]
-fn a_user_is_made_on_a_lease() {
-    let (mut world, _) = world();
+fn iam_user_is_issued_with_lease() {
+    let (mut world, _) = cluster();
     world
         .write(
             "aws/config/lease",
@@ -218,14 +221,14 @@ fn a_user_is_made_on_a_lease() {
     });
     world.write("aws/roles/app", role).unwrap();
     let (root, follow_up) = (world.root.clone(), RefCell::new(None));
-    let reply = world.answering(|context, random, answers| {
+    let reply = world.execute(|context, random, calls| {
         let caller = tenure_core::token::identify(context, &root)?;
         let target = crate::Target::find(context, &caller, "aws/creds/app", Verb::Read, &[])?;
         let permit =
             tenure_core::token::authorize_with(context, &caller, target.action(), &target)?;
-        let planned = target.run(&permit, Default::default(), random, answers)?;
-        assert!(answers.is_completed_later());
-        *follow_up.borrow_mut() = answers.take_follow_up();
+        let planned = target.run(&permit, Default::default(), random, calls)?;
+        assert!(calls.is_completed_later());
+        *follow_up.borrow_mut() = calls.take_follow_up();
         Ok(Plan {
             txn: planned.txn,
             response: planned.reply,
@@ -241,41 +244,41 @@ fn a_user_is_made_on_a_lease() {
     let Some(FollowUp::Issue(issue)) = follow_up.take() else {
         panic!("expected a credential follow-up");
     };
-    let Making::Aws(making) = issue.making else {
+    let CreateCredential::Aws(steps) = issue.create else {
         panic!("expected AWS actions");
     };
-    let actions: Vec<_> = making.actions.iter().map(|action| action.name).collect();
-    let wanted = [
+    let actions: Vec<_> = steps.actions.iter().map(|action| action.name).collect();
+    let expected = [
         "CreateUser",
         "AttachUserPolicy",
         "PutUserPolicy",
         "AddUserToGroup",
         "CreateAccessKey",
     ];
-    assert_eq!(actions, wanted);
-    let (_, name) = &making.actions[0].parameters[0];
+    assert_eq!(actions, expected);
+    let (_, name) = &steps.actions[0].parameters[0];
     assert!(
         name.starts_with("vault-root-app-") && name.len() <= 64,
         "{name}"
     );
-    let AwsAnswer::Done(keys) = values(&[("AccessKeyId", "A"), ("SecretAccessKey", "S")]) else {
+    let AwsOutcome::Done(keys) = values(&[("AccessKeyId", "A"), ("SecretAccessKey", "S")]) else {
         panic!();
     };
-    let shown: Value = serde_json::from_str(&(making.shown)(&keys).unwrap()).unwrap();
+    let data: Value = serde_json::from_str(&(steps.to_json)(&keys).unwrap()).unwrap();
     assert_eq!(
-        shown,
+        data,
         json!({"access_key": "A", "secret_key": "S", "security_token": null})
     );
 
     // The root key can be replaced even if the old one no longer works, but not with a key from
     // another account.
-    for (account, wanted) in [("2", "INVALID_ARGUMENT"), ("1", "OK")] {
+    for (account, expected) in [("2", "INVALID_ARGUMENT"), ("1", "OK")] {
         world.aws = Box::new(move |call| match &call.account.keys {
             Some(keys) if keys.id == "K9" => values(&[("Account", account)]),
-            _ => refused("InvalidClientTokenId"),
+            _ => rejection("InvalidClientTokenId"),
         });
         let other = json!({"access_key": "K9", "secret_key": "s"});
-        assert_eq!(reason(world.write("aws/config/root", other)), wanted);
+        assert_eq!(reason(world.write("aws/config/root", other)), expected);
     }
 
     // Revocation does not need the role. "Not found" counts as deleted only after the propagation
@@ -283,29 +286,32 @@ fn a_user_is_made_on_a_lease() {
     world.delete("aws/roles/app").unwrap();
     let record = world.rows::<Credentials>()[0].value.clone();
     for (later, missing_is_gone) in [(0, false), (400, true)] {
-        world.pass(later);
-        let ended = world.commit(|context, _| {
+        world.advance_seconds(later);
+        let revocation = world.commit(|context, _| {
             let txn = Default::default();
-            Ok::<_, Refusal>(Plan {
+            Ok::<_, RequestError>(Plan {
                 txn,
-                response: end_of(context, &record)?,
+                response: credential_revocation(context, &record)?,
             })
         });
-        let Ok(EndedCredential::Aws(user)) = ended else {
+        let Ok(CredentialRevocation::Aws(user)) = revocation else {
             panic!("expected an AWS revocation");
         };
-        assert_eq!((&user.name, user.missing_is_gone), (name, missing_is_gone));
-        assert_eq!(user.made_in, "1");
+        assert_eq!(
+            (&user.name, user.missing_means_deleted),
+            (name, missing_is_gone)
+        );
+        assert_eq!(user.account_id, "1");
     }
 }
 
 #[test]
-fn temporary_keys_are_asked_for_once() {
-    let (mut world, _) = world();
-    let asked = Rc::new(RefCell::new(Vec::new()));
-    let seen = Rc::clone(&asked);
+fn temporary_credentials_take_one_sts_call() {
+    let (mut world, _) = cluster();
+    let requests = Rc::new(RefCell::new(Vec::new()));
+    let seen = Rc::clone(&requests);
     world.aws = Box::new(move |call| {
-        if let AwsQuestion::Action(action) = &call.asked {
+        if let AwsOperation::Action(action) = &call.operation {
             seen.borrow_mut()
                 .push((action.name, action.parameters.clone()));
         }
@@ -318,29 +324,29 @@ fn temporary_keys_are_asked_for_once() {
     let role =
         json!({"credential_type": "assumed_role", "role_arns": "arn:x,arn:y", "max_sts_ttl": "2h"});
     world.write("aws/roles/r", role).unwrap();
-    let ask = |world: &mut TestCluster, data: Value| -> Result<Reply, Refusal> {
+    let read_sts = |world: &mut TestCluster, data: Value| -> Result<Reply, RequestError> {
         world.read_with("aws/sts/r", data)
     };
-    for wrong in [
+    for invalid in [
         json!({}),
         json!({"role_arn": "arn:z"}),
         json!({"role_arn": "arn:x", "role_session_name": "ä"}),
     ] {
-        assert_eq!(reason(ask(&mut world, wrong)), "INVALID_ARGUMENT");
+        assert_eq!(reason(read_sts(&mut world, invalid)), "INVALID_ARGUMENT");
     }
-    assert!(asked.borrow().is_empty());
-    let reply = ask(&mut world, json!({"role_arn": "arn:x", "ttl": "3h"})).unwrap();
+    assert!(requests.borrow().is_empty());
+    let reply = read_sts(&mut world, json!({"role_arn": "arn:x", "ttl": "3h"})).unwrap();
     let lease = reply.lease.clone().unwrap();
     assert!(lease.id.text().starts_with("aws/sts/r/") && !lease.renewable);
     assert_eq!(lease.ttl.map(Ttl::as_seconds), Some(7_200));
-    let keys = shown(reply);
+    let keys = reply_json(reply);
     assert_eq!(
         (&keys["security_token"], &keys["ttl"]),
         (&json!("T"), &json!(7_200))
     );
-    let asked = asked.borrow();
-    let (name, parameters) = &asked[0];
-    assert_eq!((asked.len(), *name), (1, "AssumeRole"));
+    let requests = requests.borrow();
+    let (name, parameters) = &requests[0];
+    assert_eq!((requests.len(), *name), (1, "AssumeRole"));
     assert!(parameters.contains(&("DurationSeconds".to_owned(), "7200".to_owned())));
     // Temporary credentials need no revocation, so there is no credential record.
     assert_eq!(
@@ -352,13 +358,13 @@ fn temporary_keys_are_asked_for_once() {
     );
 }
 
-fn rotate(world: &mut TestCluster) -> Result<Value, Refusal> {
-    world.write("aws/config/rotate-root", json!({}))
+fn rotate(cluster: &mut TestCluster) -> Result<Value, RequestError> {
+    cluster.write("aws/config/rotate-root", json!({}))
 }
 
 #[test]
-fn a_root_key_is_replaced_by_one_that_works() {
-    let (mut world, user) = world();
+fn root_key_rotation_replaces_and_deletes_old_key() {
+    let (mut world, user) = cluster();
     assert_eq!(rotate(&mut world).unwrap(), json!({"access_key": "K1"}));
     // The old key is deleted by the periodic task or by the next rotation.
     assert_eq!(*user.keys.borrow(), ["K0", "K1"]);
@@ -371,25 +377,29 @@ fn a_root_key_is_replaced_by_one_that_works() {
     // A key that someone else created is never deleted.
     user.keys.borrow_mut().push("other".to_owned());
     assert_eq!(reason(rotate(&mut world)), "INVALID_ARGUMENT");
-    world.pass(1_000);
+    world.advance_seconds(1_000);
     world.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K3", "other"]);
 }
 
 /// Without the intent record, the next rotation would mistake the orphaned key for someone else's.
 #[test]
-fn a_node_that_dies_while_it_rotates_loses_no_key() {
+fn crash_during_rotation_leaks_no_key() {
     for tidied in [false, true] {
-        let (mut world, user) = world();
-        user.dies.replace(true);
+        let (mut world, user) = cluster();
+        user.crashes.replace(true);
         assert_eq!(reason(rotate(&mut world)), "SYSTEM_UNREACHABLE");
         // The new key's secret is lost, and the old key still works.
         assert_eq!(*user.keys.borrow(), ["K0", "K1"]);
         assert_eq!(world.read("aws/config/root").unwrap()["access_key"], "K0");
         world.run_periodic("aws");
-        assert_eq!(*user.keys.borrow(), ["K0", "K1"], "the rotation may still be in progress");
+        assert_eq!(
+            *user.keys.borrow(),
+            ["K0", "K1"],
+            "the rotation may still be in progress"
+        );
         if tidied {
-            world.pass(301);
+            world.advance_seconds(301);
             world.run_periodic("aws");
             assert_eq!(*user.keys.borrow(), ["K0"]);
         }
@@ -401,14 +411,14 @@ fn a_node_that_dies_while_it_rotates_loses_no_key() {
 
 /// After a failed rotation, a key that someone else created must not be treated as orphaned.
 #[test]
-fn a_rotation_that_failed_takes_nobody_s_key() {
-    let (mut world, user) = world();
-    user.refuses.replace(true);
+fn failed_rotation_deletes_no_unrelated_key() {
+    let (mut world, user) = cluster();
+    user.rejects_create.replace(true);
     assert_eq!(reason(rotate(&mut world)), "SYSTEM_REFUSED");
-    user.refuses.replace(false);
+    user.rejects_create.replace(false);
     user.keys.borrow_mut().push("other".to_owned());
     assert_eq!(reason(rotate(&mut world)), "INVALID_ARGUMENT");
-    world.pass(301);
+    world.advance_seconds(301);
     world.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K0", "other"]);
 }

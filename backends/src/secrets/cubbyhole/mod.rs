@@ -11,12 +11,12 @@ mod tests;
 use std::collections::BTreeSet;
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{
         CubbyholeRecord, CubbyholeSecretKey, CubbyholeSecretRecord, CubbyholeSecrets, Cubbyholes,
         Row, key_of, range_of, successor,
     },
-    token::{Caller, Entry, ErrorKind, TokenError},
+    token::{CallerToken, ErrorKind, TokenEntry, TokenError},
     types::{
         Secret,
         limits::{CUBBYHOLE_BYTES_MAX, CUBBYHOLE_SECRETS_MAX, PAGE_ROWS_MAX},
@@ -24,7 +24,7 @@ use tenure_core::{
 };
 
 use crate::{
-    backend::{Backend, Endpoint, Kind, Reply, Verb},
+    backend::{Backend, Endpoint, MountKind, Reply, Verb},
     fields::Field,
     refusals::{NOT_FOUND, UNSUPPORTED},
     request::{Request, Scope},
@@ -33,7 +33,7 @@ use crate::{
 /// The backend.
 pub static BACKEND: Backend = Backend {
     name: "cubbyhole",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: None,
     built_in: true,
     help: "Stores secrets that are private to a token. No other token can access them, not \
@@ -47,9 +47,11 @@ pub static BACKEND: Backend = Backend {
             "Read a secret from the token's cubbyhole.",
         ),
         Endpoint {
-            fields: &[Field::others("Fields of the secret. At least one is required.")
-                .required()
-                .secret()],
+            fields: &[
+                Field::others("Fields of the secret. At least one is required.")
+                    .required()
+                    .secret(),
+            ],
             exists: Some(exists),
             ..Endpoint::new(
                 Verb::Write,
@@ -72,27 +74,27 @@ pub static BACKEND: Backend = Backend {
 };
 
 /// Batch tokens have no stored state.
-const BATCH_TOKEN: Refusal = Refusal::new(
+const BATCH_TOKEN: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "BATCH_TOKEN",
     "batch tokens do not have a cubbyhole",
 );
 
 /// The token and its cubbyhole are deleted by this request.
-const LAST_USE: Refusal = Refusal::new(
+const LAST_USE: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "LAST_USE",
     "a token cannot write to its cubbyhole on its last use",
 );
 
 /// Returns the error for a cubbyhole that would exceed its limits.
-fn full() -> Refusal {
-    Refusal::new(ErrorKind::FailedPrecondition, "CUBBYHOLE_FULL", "").saying(format!(
+fn full() -> RequestError {
+    RequestError::new(ErrorKind::FailedPrecondition, "CUBBYHOLE_FULL", "").with_message(format!(
         "a cubbyhole holds at most {CUBBYHOLE_SECRETS_MAX} secrets and {CUBBYHOLE_BYTES_MAX} bytes"
     ))
 }
 
-fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let data = find(request, &path(request))?.ok_or(NOT_FOUND)?;
     Ok(Reply {
         data: data.expose().clone().into(),
@@ -100,18 +102,18 @@ fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(find(scope, &path(scope))?.is_some())
 }
 
-fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let data = Secret::new(request.body().to_vec());
-    change(request, Some(data))
+    write_or_delete(request, Some(data))
 }
 
-fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     match exists(request)? {
-        true => change(request, None),
+        true => write_or_delete(request, None),
         false => Ok(Reply::default()),
     }
 }
@@ -121,7 +123,7 @@ fn path(scope: &Scope<'_>) -> String {
 }
 
 /// Returns the caller who owns the cubbyhole.
-fn caller<'a>(scope: &Scope<'a>) -> Result<&'a Caller, Refusal> {
+fn caller<'a>(scope: &Scope<'a>) -> Result<&'a CallerToken, RequestError> {
     let caller = scope.caller.ok_or(TokenError::InvalidToken)?;
     match caller.entry().is_batch() {
         true => Err(BATCH_TOKEN),
@@ -129,20 +131,20 @@ fn caller<'a>(scope: &Scope<'a>) -> Result<&'a Caller, Refusal> {
     }
 }
 
-fn entry<'a>(scope: &Scope<'a>) -> Result<&'a Entry, Refusal> {
-    caller(scope).map(Caller::entry)
+fn entry<'a>(scope: &Scope<'a>) -> Result<&'a TokenEntry, RequestError> {
+    caller(scope).map(CallerToken::entry)
 }
 
 /// Returns the summary row of the caller's cubbyhole. A row older than the token belonged to an
 /// earlier token with the same custom ID. A row from the same revision was created with the token,
 /// as for a wrapped response.
-fn load(scope: &Scope<'_>) -> Result<Option<Row<Cubbyholes>>, Refusal> {
+fn load(scope: &Scope<'_>) -> Result<Option<Row<Cubbyholes>>, RequestError> {
     let entry = entry(scope)?;
     let row = scope.context.view.get::<Cubbyholes>(entry.hash())?;
     Ok(row.filter(|row| row.create_revision >= entry.created_revision()))
 }
 
-fn key(scope: &Scope<'_>, path: &str) -> Result<CubbyholeSecretKey, Refusal> {
+fn key(scope: &Scope<'_>, path: &str) -> Result<CubbyholeSecretKey, RequestError> {
     let barrier = scope.context.view.barrier();
     Ok(CubbyholeSecretKey::new(
         barrier,
@@ -152,13 +154,13 @@ fn key(scope: &Scope<'_>, path: &str) -> Result<CubbyholeSecretKey, Refusal> {
 }
 
 /// Returns a secret's own row, if it has one.
-fn row(scope: &Scope<'_>, path: &str) -> Result<Option<Row<CubbyholeSecrets>>, Refusal> {
+fn row(scope: &Scope<'_>, path: &str) -> Result<Option<Row<CubbyholeSecrets>>, RequestError> {
     let created = entry(scope)?.created_revision();
     let row = (scope.context.view).get::<CubbyholeSecrets>(&key(scope, path)?)?;
     Ok(row.filter(|row| row.create_revision >= created))
 }
 
-fn find(scope: &Scope<'_>, path: &str) -> Result<Option<Secret<Vec<u8>>>, Refusal> {
+fn find(scope: &Scope<'_>, path: &str) -> Result<Option<Secret<Vec<u8>>>, RequestError> {
     if let Some(row) = row(scope, path)? {
         return Ok(Some(row.value.data));
     }
@@ -166,26 +168,29 @@ fn find(scope: &Scope<'_>, path: &str) -> Result<Option<Secret<Vec<u8>>>, Refusa
 }
 
 /// Writes a secret, or deletes it if `data` is `None`, and updates the summary row.
-fn change(request: &mut Request<'_>, data: Option<Secret<Vec<u8>>>) -> Result<Reply, Refusal> {
+fn write_or_delete(
+    request: &mut Request<'_>,
+    data: Option<Secret<Vec<u8>>>,
+) -> Result<Reply, RequestError> {
     let (caller, path) = (caller(request)?, path(request));
     // This request deletes the token, so nothing would clean up the write.
-    if caller.is_spent() {
+    if caller.is_last_use() {
         return Err(LAST_USE);
     }
     let (barrier, hash) = (request.context.view.barrier(), caller.entry().hash());
-    let kept = load(request)?;
-    let mut count = match &kept {
+    let stored = load(request)?;
+    let mut count = match &stored {
         Some(row) => row.value.clone(),
         None => CubbyholeRecord::default(),
     };
-    let mut without_rows = std::mem::take(&mut count.secrets);
-    if without_rows.remove(&path).is_none()
+    let mut legacy_secrets = std::mem::take(&mut count.secrets);
+    if legacy_secrets.remove(&path).is_none()
         && let Some(before) = row(request, &path)?
     {
         count.rows = count.rows.saturating_sub(1);
         count.bytes = count.bytes.saturating_sub(size(&before.value));
     }
-    for (path, data) in without_rows {
+    for (path, data) in legacy_secrets {
         put(request, &mut count, path, data)?;
     }
     match data {
@@ -198,7 +203,7 @@ fn change(request: &mut Request<'_>, data: Option<Secret<Vec<u8>>>) -> Result<Re
     if count.rows > CUBBYHOLE_SECRETS_MAX || count.bytes > CUBBYHOLE_BYTES_MAX {
         return Err(full());
     }
-    match kept {
+    match stored {
         _ if count.rows == 0 => request.txn.delete::<Cubbyholes>(hash),
         None => (request.txn).insert::<Cubbyholes>(barrier, hash, &count, request.random)?,
         Some(mut row) => {
@@ -215,7 +220,7 @@ fn put(
     count: &mut CubbyholeRecord,
     path: String,
     data: Secret<Vec<u8>>,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let (barrier, key) = (request.context.view.barrier(), key(request, &path)?);
     let record = CubbyholeSecretRecord { path, data };
     count.rows += 1;
@@ -229,7 +234,7 @@ fn size(record: &CubbyholeSecretRecord) -> usize {
 }
 
 /// Returns the paths of all secrets, sorted.
-fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, Refusal> {
+fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
     let (view, entry) = (scope.context.view, entry(scope)?);
     let mut paths = BTreeSet::new();
     if let Some(row) = load(scope)? {
@@ -249,12 +254,12 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, Refusal> {
 }
 
 /// Lists the names under a prefix, sorted. The page token is the last name of the previous page.
-fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).ok();
     let after = request.page.start(name)?.unwrap_or_default();
     let prefix = match path(request).as_str() {
         "" => String::new(),
-        folder => format!("{folder}/"),
+        directory => format!("{directory}/"),
     };
     let paths = all_paths(request)?;
     let below = paths.iter().filter_map(|path| path.strip_prefix(&prefix));

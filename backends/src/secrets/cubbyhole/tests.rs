@@ -4,163 +4,170 @@ use std::num::NonZeroU32;
 
 use tenure_core::{
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{CleanupQueue, CleanupTask, CubbyholeRecord, CubbyholeSecrets, Cubbyholes, Row, Txn},
-    token::{self, Context, CreateRequest, Revoke, Target, authorize, identify},
+    token::{self, Context, CreateRequest, Revoke, TokenTarget, authorize, identify},
     types::{PolicySet, Secret, TokenId},
 };
 
 use crate::testing::*;
 
-fn write(world: &mut TestCluster, token: &TokenId, path: &str, data: &str) -> Result<(), Refusal> {
-    world
-        .ask_as(token, path, TestRequest::Write(data.as_bytes()))
+fn write(
+    cluster: &mut TestCluster,
+    token: &TokenId,
+    path: &str,
+    data: &str,
+) -> Result<(), RequestError> {
+    cluster
+        .request_as(token, path, TestRequest::Write(data.as_bytes()))
         .map(drop)
 }
 
-fn read(world: &mut TestCluster, token: &TokenId, path: &str) -> Result<Value, Refusal> {
-    world.ask_as(token, path, TestRequest::Read(b"")).map(shown)
+fn read(cluster: &mut TestCluster, token: &TokenId, path: &str) -> Result<Value, RequestError> {
+    cluster
+        .request_as(token, path, TestRequest::Read(b""))
+        .map(reply_json)
 }
 
 /// Returns the number of secret rows and summary rows.
-fn kept(world: &TestCluster) -> (usize, usize) {
-    let secrets = world.rows::<CubbyholeSecrets>().len();
-    (secrets, world.rows::<Cubbyholes>().len())
+fn row_counts(cluster: &TestCluster) -> (usize, usize) {
+    let secrets = cluster.rows::<CubbyholeSecrets>().len();
+    (secrets, cluster.rows::<Cubbyholes>().len())
 }
 
 /// Cleans up the cubbyholes of removed tokens, one secret per step.
-fn clean_up(world: &mut TestCluster) {
-    while let Some(left) = world.rows::<CleanupQueue>().pop() {
+fn clean_up(cluster: &mut TestCluster) {
+    while let Some(left) = cluster.rows::<CleanupQueue>().pop() {
         let CleanupTask::Cubbyhole(token) = left.key else {
             panic!("{:?}", left.key);
         };
         let step = |context: Context<'_>, _: &mut dyn Random| {
             token::clean_up_cubbyhole(context, &token, 1)
         };
-        while world.commit(step).unwrap() {}
+        while cluster.commit(step).unwrap() {}
     }
 }
 
-fn revoke(world: &mut TestCluster, token: &TokenId) {
-    let root = world.root.clone();
-    world
+fn revoke(cluster: &mut TestCluster, token: &TokenId) {
+    let root = cluster.root.clone();
+    cluster
         .commit(|context, random| {
             let caller = identify(context, &root)?;
-            let action = Revoke(Target::Id(token.clone()));
+            let action = Revoke(TokenTarget::Id(token.clone()));
             token::revoke(&authorize(context, &caller, action)?, random)
         })
         .unwrap();
 }
 
 #[test]
-fn it_is_the_tokens_own() {
-    let mut world = TestCluster::new(1);
-    let (one, other, root) = (world.child(), world.child(), world.root.clone());
-    write(&mut world, &one, "cubbyhole/a/b", r#"{"k":"v"}"#).unwrap();
-    write(&mut world, &one, "cubbyhole/c", r#"{"k":"v"}"#).unwrap();
+fn cubbyhole_is_private_to_its_token() {
+    let mut cluster = TestCluster::new(1);
+    let (one, other, root) = (cluster.child(), cluster.child(), cluster.root.clone());
+    write(&mut cluster, &one, "cubbyhole/a/b", r#"{"k":"v"}"#).unwrap();
+    write(&mut cluster, &one, "cubbyhole/c", r#"{"k":"v"}"#).unwrap();
     assert_eq!(
-        read(&mut world, &one, "cubbyhole/a/b").unwrap(),
+        read(&mut cluster, &one, "cubbyhole/a/b").unwrap(),
         json!({"k": "v"})
     );
-    for stranger in [&other, &root] {
-        let seen = read(&mut world, stranger, "cubbyhole/a/b");
+    for non_owner in [&other, &root] {
+        let seen = read(&mut cluster, non_owner, "cubbyhole/a/b");
         assert_eq!(reason(seen), "SECRET_NOT_FOUND");
-        let listed = world.ask_as(stranger, "cubbyhole/", TestRequest::List("", 10));
+        let listed = cluster.request_as(non_owner, "cubbyhole/", TestRequest::List("", 10));
         assert_eq!(reason(listed), "SECRET_NOT_FOUND");
     }
-    let page = world
-        .ask_as(&one, "cubbyhole/", TestRequest::List("", 1))
+    let page = cluster
+        .request_as(&one, "cubbyhole/", TestRequest::List("", 1))
         .unwrap();
     assert_eq!(page.keys, ["a/"]);
-    let page = world
-        .ask_as(&one, "cubbyhole", TestRequest::List(&page.next_page, 1))
+    let page = cluster
+        .request_as(&one, "cubbyhole", TestRequest::List(&page.next_page, 1))
         .unwrap();
     assert_eq!(
         (page.keys, page.next_page),
         (vec!["c".to_owned()], String::new())
     );
     // A write replaces the whole secret.
-    write(&mut world, &one, "cubbyhole/c", r#"{"z":1}"#).unwrap();
+    write(&mut cluster, &one, "cubbyhole/c", r#"{"z":1}"#).unwrap();
     assert_eq!(
-        read(&mut world, &one, "cubbyhole/c").unwrap(),
+        read(&mut cluster, &one, "cubbyhole/c").unwrap(),
         json!({"z": 1})
     );
     for path in ["cubbyhole/a/b", "cubbyhole/c", "cubbyhole/c"] {
-        world.ask_as(&one, path, TestRequest::Delete).unwrap();
+        cluster.request_as(&one, path, TestRequest::Delete).unwrap();
     }
-    assert_eq!(kept(&world), (0, 0));
+    assert_eq!(row_counts(&cluster), (0, 0));
     assert_eq!(
-        reason(write(&mut world, &one, "cubbyhole/c", "{}")),
+        reason(write(&mut cluster, &one, "cubbyhole/c", "{}")),
         "INVALID_ARGUMENT"
     );
     assert_eq!(
-        reason(write(&mut world, &one, "cubbyhole", r#"{"k":1}"#)),
+        reason(write(&mut cluster, &one, "cubbyhole", r#"{"k":1}"#)),
         "PERMISSION_DENIED"
     );
 }
 
 #[test]
-fn it_dies_with_the_token() {
-    let mut world = TestCluster::new(2);
-    let (token, other) = (world.child(), world.child());
+fn cubbyhole_is_deleted_with_its_token() {
+    let mut cluster = TestCluster::new(2);
+    let (token, other) = (cluster.child(), cluster.child());
     for path in ["cubbyhole/a", "cubbyhole/a/b", "cubbyhole/c"] {
-        write(&mut world, &token, path, r#"{"k":"v"}"#).unwrap();
+        write(&mut cluster, &token, path, r#"{"k":"v"}"#).unwrap();
     }
-    write(&mut world, &other, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
-    revoke(&mut world, &token);
-    assert_eq!(kept(&world), (4, 1));
-    clean_up(&mut world);
-    assert_eq!(kept(&world), (1, 1));
-    revoke(&mut world, &other);
-    clean_up(&mut world);
+    write(&mut cluster, &other, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
+    revoke(&mut cluster, &token);
+    assert_eq!(row_counts(&cluster), (4, 1));
+    clean_up(&mut cluster);
+    assert_eq!(row_counts(&cluster), (1, 1));
+    revoke(&mut cluster, &other);
+    clean_up(&mut cluster);
     // If the token has children, the tombstone's cleanup removes the cubbyhole.
-    let token = world.child();
+    let token = cluster.child();
     let parent = token.clone();
-    world
+    cluster
         .commit(|context, random| {
             let caller = identify(context, &parent)?;
             let permit = authorize(context, &caller, token::Create::default())?;
             token::create(&permit, CreateRequest::default(), random)
         })
         .unwrap();
-    write(&mut world, &token, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
-    revoke(&mut world, &token);
+    write(&mut cluster, &token, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
+    revoke(&mut cluster, &token);
     assert_eq!(
-        reason(read(&mut world, &token, "cubbyhole/a")),
+        reason(read(&mut cluster, &token, "cubbyhole/a")),
         "INVALID_TOKEN"
     );
-    let mut cursor = token::Cursor::default();
-    let hash = world.barrier.token_hash(&token);
+    let mut cursor = token::TreeCursor::default();
+    let hash = cluster.barrier.token_hash(&token);
     for _ in 0..10 {
-        let progress = world.commit(|context, _| token::clean_up(context, &hash, cursor, 100));
+        let progress = cluster.commit(|context, _| token::clean_up(context, &hash, cursor, 100));
         match progress.unwrap() {
-            token::Progress::More(next) => cursor = next,
-            token::Progress::Done => break,
+            token::TreeProgress::More(next) => cursor = next,
+            token::TreeProgress::Done => break,
         }
     }
-    clean_up(&mut world);
-    assert_eq!(kept(&world), (0, 0));
+    clean_up(&mut cluster);
+    assert_eq!(row_counts(&cluster), (0, 0));
 }
 
 /// The size of a write's transaction does not depend on the cubbyhole's other secrets.
 #[test]
-fn a_small_write_is_small() {
-    let mut world = TestCluster::new(6);
-    let token = world.child();
+fn small_write_makes_small_transaction() {
+    let mut cluster = TestCluster::new(6);
+    let token = cluster.child();
     let large = format!(r#"{{"k":"{}"}}"#, "x".repeat(1_000_000));
-    write(&mut world, &token, "cubbyhole/large", &large).unwrap();
-    for (path, ask) in [
+    write(&mut cluster, &token, "cubbyhole/large", &large).unwrap();
+    for (path, request) in [
         ("cubbyhole/s", TestRequest::Write(br#"{"k":"small"}"#)),
         ("cubbyhole/s", TestRequest::Write(br#"{"k":"again"}"#)),
         ("cubbyhole/s", TestRequest::Delete),
     ] {
         let mut bytes = 0;
-        world
+        cluster
             .commit(|context, random| {
                 let caller = identify(context, &token)?;
-                let planned = plan(context, &caller, path, ask, random)?;
+                let planned = plan(context, &caller, path, request, random)?;
                 bytes = planned.txn.size_bytes();
-                Ok::<_, Refusal>(planned)
+                Ok::<_, RequestError>(planned)
             })
             .unwrap();
         assert!((1..500).contains(&bytes), "{bytes} bytes");
@@ -170,9 +177,9 @@ fn a_small_write_is_small() {
 /// A cubbyhole in the old single-record format is readable, and the next write gives each secret a
 /// row.
 #[test]
-fn one_of_an_older_version_is_taken_over() {
-    let mut world = TestCluster::new(7);
-    let token = world.child();
+fn legacy_record_is_migrated_on_write() {
+    let mut cluster = TestCluster::new(7);
+    let token = cluster.child();
     let secrets = ["a", "b/c", "d"].map(|path| {
         let data = format!(r#"{{"is":"{path}"}}"#);
         (path.to_owned(), Secret::new(data.into_bytes()))
@@ -181,85 +188,90 @@ fn one_of_an_older_version_is_taken_over() {
         secrets: secrets.into(),
         ..CubbyholeRecord::default()
     };
-    let (hash, mut txn) = (world.barrier.token_hash(&token), Txn::default());
-    txn.insert::<Cubbyholes>(&world.barrier, &hash, &old, &mut world.random)
+    let (hash, mut txn) = (cluster.barrier.token_hash(&token), Txn::default());
+    txn.insert::<Cubbyholes>(&cluster.barrier, &hash, &old, &mut cluster.random)
         .unwrap();
-    world.store.commit(txn.into_ops());
-    let names = |world: &mut TestCluster| {
-        let page = world.ask_as(&token, "cubbyhole", TestRequest::List("", 10));
+    cluster.store.commit(txn.into_ops());
+    let names = |cluster: &mut TestCluster| {
+        let page = cluster.request_as(&token, "cubbyhole", TestRequest::List("", 10));
         page.unwrap().keys
     };
     let is = |path: &str| json!({ "is": path });
     assert_eq!(
-        read(&mut world, &token, "cubbyhole/b/c").unwrap(),
+        read(&mut cluster, &token, "cubbyhole/b/c").unwrap(),
         is("b/c")
     );
-    assert_eq!(names(&mut world), ["a", "b/", "d"]);
+    assert_eq!(names(&mut cluster), ["a", "b/", "d"]);
 
-    write(&mut world, &token, "cubbyhole/a", r#"{"is":"new"}"#).unwrap();
-    assert_eq!(kept(&world), (3, 1));
-    let count = &world.rows::<Cubbyholes>()[0].value;
+    write(&mut cluster, &token, "cubbyhole/a", r#"{"is":"new"}"#).unwrap();
+    assert_eq!(row_counts(&cluster), (3, 1));
+    let count = &cluster.rows::<Cubbyholes>()[0].value;
     assert_eq!((count.secrets.len(), count.rows), (0, 3));
-    assert_eq!(read(&mut world, &token, "cubbyhole/a").unwrap(), is("new"));
     assert_eq!(
-        read(&mut world, &token, "cubbyhole/b/c").unwrap(),
+        read(&mut cluster, &token, "cubbyhole/a").unwrap(),
+        is("new")
+    );
+    assert_eq!(
+        read(&mut cluster, &token, "cubbyhole/b/c").unwrap(),
         is("b/c")
     );
-    assert_eq!(names(&mut world), ["a", "b/", "d"]);
+    assert_eq!(names(&mut cluster), ["a", "b/", "d"]);
     for path in ["a", "b/c", "d"] {
         let path = format!("cubbyhole/{path}");
-        world.ask_as(&token, &path, TestRequest::Delete).unwrap();
+        cluster
+            .request_as(&token, &path, TestRequest::Delete)
+            .unwrap();
     }
-    assert_eq!(kept(&world), (0, 0));
+    assert_eq!(row_counts(&cluster), (0, 0));
 }
 
 /// Rows that are older than the token must be ignored.
 #[test]
-fn a_token_made_anew_does_not_see_the_old_ones() {
-    let mut world = TestCluster::new(3);
-    let token = world.child();
-    write(&mut world, &token, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
+fn recreated_token_does_not_see_old_secrets() {
+    let mut cluster = TestCluster::new(3);
+    let token = cluster.child();
+    write(&mut cluster, &token, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
     // Simulate rows left behind by an earlier token with the same custom ID.
     let mut txn = Txn::default();
-    for row in world.rows::<Cubbyholes>() {
+    for row in cluster.rows::<Cubbyholes>() {
         let row = Row {
             create_revision: 1,
             ..row
         };
-        txn.update::<Cubbyholes>(&world.barrier, &row, &mut world.random)
+        txn.update::<Cubbyholes>(&cluster.barrier, &row, &mut cluster.random)
             .unwrap();
     }
-    for row in world.rows::<CubbyholeSecrets>() {
+    for row in cluster.rows::<CubbyholeSecrets>() {
         let row = Row {
             create_revision: 1,
             ..row
         };
-        txn.update::<CubbyholeSecrets>(&world.barrier, &row, &mut world.random)
+        txn.update::<CubbyholeSecrets>(&cluster.barrier, &row, &mut cluster.random)
             .unwrap();
     }
-    world.store.commit(txn.into_ops());
-    let listed = world.ask_as(&token, "cubbyhole", TestRequest::List("", 10));
+    cluster.store.commit(txn.into_ops());
+    let listed = cluster.request_as(&token, "cubbyhole", TestRequest::List("", 10));
     assert_eq!(reason(listed), "SECRET_NOT_FOUND");
     assert_eq!(
-        reason(read(&mut world, &token, "cubbyhole/a")),
+        reason(read(&mut cluster, &token, "cubbyhole/a")),
         "SECRET_NOT_FOUND"
     );
-    write(&mut world, &token, "cubbyhole/b", r#"{"k":1}"#).unwrap();
+    write(&mut cluster, &token, "cubbyhole/b", r#"{"k":1}"#).unwrap();
     assert_eq!(
-        reason(read(&mut world, &token, "cubbyhole/a")),
+        reason(read(&mut cluster, &token, "cubbyhole/a")),
         "SECRET_NOT_FOUND"
     );
     assert_eq!(
-        read(&mut world, &token, "cubbyhole/b").unwrap(),
+        read(&mut cluster, &token, "cubbyhole/b").unwrap(),
         json!({"k": 1})
     );
 }
 
 #[test]
-fn nothing_is_written_behind_the_last_use() {
-    let mut world = TestCluster::new(4);
-    let root = world.root.clone();
-    let token = world
+fn write_on_last_use_is_rejected() {
+    let mut cluster = TestCluster::new(4);
+    let root = cluster.root.clone();
+    let token = cluster
         .commit(|context, random| {
             let caller = identify(context, &root)?;
             let permit = authorize(context, &caller, token::Create::default())?;
@@ -272,7 +284,7 @@ fn nothing_is_written_behind_the_last_use() {
         })
         .unwrap()
         .id;
-    let written = world.commit(|context, random| {
+    let written = cluster.commit(|context, random| {
         let caller = identify(context, &token)?;
         let spent = token::spend_use(context, &caller, random)?;
         plan(
@@ -287,19 +299,19 @@ fn nothing_is_written_behind_the_last_use() {
 }
 
 #[test]
-fn it_is_bounded() {
-    let mut world = TestCluster::new(5);
-    let token = world.child();
+fn cubbyhole_size_is_limited() {
+    let mut cluster = TestCluster::new(5);
+    let token = cluster.child();
     let half = format!(r#"{{"k":"{}"}}"#, "x".repeat(600_000));
-    write(&mut world, &token, "cubbyhole/a", &half).unwrap();
+    write(&mut cluster, &token, "cubbyhole/a", &half).unwrap();
     assert_eq!(
-        reason(write(&mut world, &token, "cubbyhole/b", &half)),
+        reason(write(&mut cluster, &token, "cubbyhole/b", &half)),
         "CUBBYHOLE_FULL"
     );
-    write(&mut world, &token, "cubbyhole/a", r#"{"k":1}"#).unwrap();
+    write(&mut cluster, &token, "cubbyhole/a", r#"{"k":1}"#).unwrap();
     for index in 1..256 {
         write(
-            &mut world,
+            &mut cluster,
             &token,
             &format!("cubbyhole/{index}"),
             r#"{"k":1}"#,
@@ -307,7 +319,7 @@ fn it_is_bounded() {
         .unwrap();
     }
     assert_eq!(
-        reason(write(&mut world, &token, "cubbyhole/more", r#"{"k":1}"#)),
+        reason(write(&mut cluster, &token, "cubbyhole/more", r#"{"k":1}"#)),
         "CUBBYHOLE_FULL"
     );
 }

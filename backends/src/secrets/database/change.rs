@@ -4,7 +4,7 @@
 //! sets the same new password.
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     token::ErrorKind,
     types::{Secret, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
@@ -54,28 +54,28 @@ impl PasswordChange {
     pub fn begin(
         change: &mut Option<Self>,
         now: UnixMillis,
-        draw: impl FnOnce() -> Result<Secret<String>, Refusal>,
-    ) -> Result<Secret<String>, Refusal> {
+        generate: impl FnOnce() -> Result<Secret<String>, RequestError>,
+    ) -> Result<Secret<String>, RequestError> {
         if change
             .as_ref()
             .is_some_and(|change| change.is_unsettled(now))
         {
             return Err(pending());
         }
-        let mut begun = match change.take() {
-            Some(known) if !known.next.is_empty() => Self {
+        let mut attempt = match change.take() {
+            Some(existing) if !existing.next.is_empty() => Self {
                 is_repeated: true,
-                ..known
+                ..existing
             },
-            refused => Self {
-                next: draw()?.expose().clone(),
+            previous => Self {
+                next: generate()?.expose().clone(),
                 is_repeated: false,
-                ..refused.unwrap_or_default()
+                ..previous.unwrap_or_default()
             },
         };
-        begun.unsettled_until_ms = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX).get();
-        let next = Secret::new(begun.next.clone());
-        *change = Some(begun);
+        attempt.unsettled_until_ms = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX).get();
+        let next = Secret::new(attempt.next.clone());
+        *change = Some(attempt);
         Ok(next)
     }
 
@@ -87,8 +87,8 @@ impl PasswordChange {
     /// Returns whether the outcome of the attempt that started at `started_at` may still be
     /// recorded. That holds only for the latest attempt while it is unsettled; afterwards, another
     /// attempt may have started or the connection may have changed.
-    pub fn is_of(&self, began: UnixMillis, now: UnixMillis) -> bool {
-        let until = began.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
+    pub fn is_current_attempt(&self, started_at: UnixMillis, now: UnixMillis) -> bool {
+        let until = started_at.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
         self.is_unsettled(now) && self.unsettled_until_ms == until.get()
     }
 
@@ -109,30 +109,30 @@ impl PasswordChange {
         outcome: RotationOutcome,
         now: UnixMillis,
     ) {
-        let Some(mut known) = change.take() else {
+        let Some(mut existing) = change.take() else {
             return;
         };
         match outcome {
-            RotationOutcome::Changed => *password = known.next,
-            RotationOutcome::Unchanged if !known.is_set => {}
-            RotationOutcome::Untouched if known.is_first() => {}
-            RotationOutcome::Pending => *change = Some(known),
+            RotationOutcome::Changed => *password = existing.next,
+            RotationOutcome::Unchanged if !existing.is_set => {}
+            RotationOutcome::Untouched if existing.is_first() => {}
+            RotationOutcome::Pending => *change = Some(existing),
             RotationOutcome::Unchanged
             | RotationOutcome::Untouched
-            | RotationOutcome::Unproven
-            | RotationOutcome::Doubtful => {
-                known.is_set |= outcome == RotationOutcome::Unproven;
-                known.unsettled_until_ms = 0;
-                known.is_repeated = true;
-                known.retry_ms = now.saturating_add_ms(wait_ms(known.failures)).get();
-                known.failures = known.failures.saturating_add(1);
-                *change = Some(known);
+            | RotationOutcome::Unverified
+            | RotationOutcome::Unknown => {
+                existing.is_set |= outcome == RotationOutcome::Unverified;
+                existing.unsettled_until_ms = 0;
+                existing.is_repeated = true;
+                existing.retry_ms = now.saturating_add_ms(backoff_ms(existing.failures)).get();
+                existing.failures = existing.failures.saturating_add(1);
+                *change = Some(existing);
             }
         }
     }
 }
 
-fn wait_ms(failures: u32) -> u64 {
+fn backoff_ms(failures: u32) -> u64 {
     let factor = 1_u64.checked_shl(failures).unwrap_or(u64::MAX);
     ROTATION_RETRY_MS_MIN
         .saturating_mul(factor)
@@ -140,8 +140,8 @@ fn wait_ms(failures: u32) -> u64 {
 }
 
 /// Returns the error for a rotation in progress.
-pub(super) fn pending() -> Refusal {
-    Refusal::new(
+pub(super) fn pending() -> RequestError {
+    RequestError::new(
         ErrorKind::FailedPrecondition,
         "ROTATION_PENDING",
         "a password rotation is in progress; try again shortly",
@@ -156,8 +156,8 @@ pub(super) fn set_password(
     (texts, name): (&[String], &str),
     password: Secret<String>,
     is_plain: bool,
-) -> Result<Statements, Refusal> {
-    username::check_name(name).map_err(|problem| Refusal::argument("username", problem))?;
+) -> Result<Statements, RequestError> {
+    username::check_name(name).map_err(|problem| RequestError::argument("username", problem))?;
     let mut texts = statement_list::decode(texts);
     if texts.is_empty() {
         texts.push(ROTATE.to_owned());
@@ -177,10 +177,10 @@ mod tests {
 
     const NOW: UnixMillis = UnixMillis::new(1_000_000);
 
-    fn begin(change: &mut Option<PasswordChange>, now: UnixMillis, drawn: &str) -> String {
-        let next = PasswordChange::begin(change, now, || Ok(Secret::new(drawn.to_owned())));
+    fn begin(change: &mut Option<PasswordChange>, now: UnixMillis, generated: &str) -> String {
+        let next = PasswordChange::begin(change, now, || Ok(Secret::new(generated.to_owned())));
         next.map_or_else(
-            |refusal| refusal.reason.to_owned(),
+            |error| error.reason.to_owned(),
             |next| next.expose().clone(),
         )
     }
@@ -188,7 +188,7 @@ mod tests {
     /// A resumed rotation must not generate a new password, because the database may already have
     /// the earlier one.
     #[test]
-    fn whoever_goes_on_sets_the_same_password() {
+    fn resumed_rotation_sets_same_password() {
         let (mut change, mut password) = (None, "old".to_owned());
         assert_eq!(begin(&mut change, NOW, "a"), "a");
         // The outcome is unknown, and the attempt may still take effect.
@@ -201,9 +201,9 @@ mod tests {
         assert_eq!(begin(&mut change, later, "b"), "a");
         // The second attempt changes nothing, but the first may have.
         settle(&mut change, &mut password, RotationOutcome::Untouched);
-        let known = change.as_ref().unwrap();
-        assert!(known.next == "a" && password == "old" && !known.is_due(NOW));
-        assert!(known.is_due(NOW.saturating_add_ms(ROTATION_RETRY_MS_MIN)));
+        let existing = change.as_ref().unwrap();
+        assert!(existing.next == "a" && password == "old" && !existing.is_due(NOW));
+        assert!(existing.is_due(NOW.saturating_add_ms(ROTATION_RETRY_MS_MIN)));
         assert_eq!(begin(&mut change, later, "b"), "a");
         settle(&mut change, &mut password, RotationOutcome::Changed);
         assert!(change.is_none() && password == "a");
@@ -211,10 +211,10 @@ mod tests {
 
     /// A pooler may keep accepting only the old password.
     #[test]
-    fn what_the_database_has_set_is_kept_until_it_is_proven() {
+    fn confirmed_password_is_kept_until_verified() {
         let (mut change, mut password) = (None, "old".to_owned());
         begin(&mut change, NOW, "a");
-        for outcome in [RotationOutcome::Unproven, RotationOutcome::Unchanged] {
+        for outcome in [RotationOutcome::Unverified, RotationOutcome::Unchanged] {
             PasswordChange::settle(&mut change, &mut password, outcome, NOW);
             assert_eq!(begin(&mut change, NOW, "b"), "a", "{outcome:?}");
         }
@@ -223,14 +223,14 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_did_nothing_leaves_nothing() {
+    fn ineffective_first_attempt_leaves_no_state() {
         for outcome in [RotationOutcome::Untouched, RotationOutcome::Unchanged] {
             let (mut change, mut password) = (None, "old".to_owned());
             begin(&mut change, NOW, "a");
             PasswordChange::settle(&mut change, &mut password, outcome, NOW);
             assert!(change.is_none() && password == "old", "{outcome:?}");
         }
-        assert_eq!(wait_ms(0), ROTATION_RETRY_MS_MIN);
-        assert_eq!(wait_ms(200), ROTATION_RETRY_MS_MAX);
+        assert_eq!(backoff_ms(0), ROTATION_RETRY_MS_MIN);
+        assert_eq!(backoff_ms(200), ROTATION_RETRY_MS_MAX);
     }
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use tenure_core::{
     lease::credential::{self, connection_key},
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     token::ErrorKind,
     types::Secret,
 };
@@ -15,16 +15,16 @@ use super::{
     change::{PasswordChange, pending},
     settings::{self, Settings},
     unsupported,
-    url::{names_user, place, shown},
+    url::{database_target, has_literal_credentials, redact},
     username,
 };
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
     limits::{DATABASE_CONNECTIONS_DEFAULT, DATABASE_CONNECTIONS_MAX},
-    name_template::functions::fits,
+    name_template::functions::glob_matches,
     password_policy::{self, Policy},
-    postgres::{PostgresAnswer, PostgresCall, PostgresServer, PostgresWork},
+    postgres::{PostgresCall, PostgresOperation, PostgresOutcome, PostgresServer},
     records::Record,
     refusals::NOT_FOUND,
     request::{Request, Scope},
@@ -48,7 +48,7 @@ const URL: Field = Field::new(
      required and verified unless the URL sets sslmode=disable.",
 )
 .secret();
-const SAME: Field = Field::new(
+const SAME_DATABASE: Field = Field::new(
     "same_database",
     FieldKind::Bool,
     "Confirms that a changed connection_url points to the same database. Without it, the \
@@ -95,7 +95,7 @@ const AUTHENTICATION: Field = Field::new(
     "Value to substitute for {{password}} in statements: scram-sha-256 for a hash, which \
      keeps the password out of the database's logs, or password for the plaintext.",
 );
-const AUTHORITIES: Field = Field::new(
+const TLS_CA: Field = Field::new(
     "tls_ca",
     FieldKind::Text,
     "PEM-encoded CA certificates for verifying the database server. Defaults to the system \
@@ -122,7 +122,7 @@ const CONNECTIONS: Field = Field::new(
 pub(super) const FIELDS: &[Field] = &[
     PLUGIN,
     URL,
-    SAME,
+    SAME_DATABASE,
     USERNAME,
     PASSWORD,
     ALLOWED_ROLES,
@@ -131,7 +131,7 @@ pub(super) const FIELDS: &[Field] = &[
     POLICY,
     TEMPLATE,
     AUTHENTICATION,
-    AUTHORITIES,
+    TLS_CA,
     CERTIFICATE,
     PRIVATE_KEY,
     CONNECTIONS,
@@ -168,7 +168,7 @@ pub(super) struct Connection {
     #[prost(bool, tag = "6")]
     pub is_plain: bool,
     #[prost(string, tag = "8")]
-    authorities: String,
+    ca_certificates: String,
     #[prost(string, tag = "9")]
     certificate: String,
     /// If 0, the default applies.
@@ -193,16 +193,20 @@ impl Record for Connection {
 
 impl Connection {
     /// Returns the named connection, which must exist.
-    pub fn of(scope: &Scope<'_>, name: &str) -> Result<Self, Refusal> {
-        let missing = || Refusal::invalid("the role's connection is not configured");
+    pub fn load(scope: &Scope<'_>, name: &str) -> Result<Self, RequestError> {
+        let missing = || RequestError::invalid("the role's connection is not configured");
         scope.get::<Self>(name)?.ok_or_else(missing)
     }
 
     /// Rejects a role that is not in `allowed_roles`.
-    pub fn check_role(&self, role: &str) -> Result<(), Refusal> {
-        match self.allowed_roles.iter().any(|pattern| fits(pattern, role)) {
+    pub fn check_role(&self, role: &str) -> Result<(), RequestError> {
+        match self
+            .allowed_roles
+            .iter()
+            .any(|pattern| glob_matches(pattern, role))
+        {
             true => Ok(()),
-            false => Err(Refusal::new(
+            false => Err(RequestError::new(
                 ErrorKind::FailedPrecondition,
                 "ROLE_NOT_ALLOWED",
                 "the role is not in the connection's allowed_roles",
@@ -228,7 +232,7 @@ impl Connection {
                 .password_change
                 .as_ref()
                 .map(|change| Secret::new(change.next.clone())),
-            authorities: self.authorities.clone(),
+            ca_certificates: self.ca_certificates.clone(),
             certificate: Secret::new(self.certificate.clone()),
             connections_max: match self.connections_max {
                 0 => DATABASE_CONNECTIONS_DEFAULT,
@@ -242,33 +246,34 @@ impl Connection {
     pub fn new_password(
         &self,
         scope: &Scope<'_>,
-        of_role: &str,
+        role_policy: &str,
         random: &mut dyn Random,
-    ) -> Result<Secret<String>, Refusal> {
-        let name = match of_role {
+    ) -> Result<Secret<String>, RequestError> {
+        let name = match role_policy {
             "" => &*self.password_policy,
-            of_role => of_role,
+            role_policy => role_policy,
         };
         let policy = match name {
             "" => Some(Policy::default()),
             name => password_policy::find(scope.context, name)?,
         };
-        let policy = policy.ok_or_else(|| Refusal::argument(POLICY.name, NO_POLICY))?;
+        let policy = policy.ok_or_else(|| RequestError::argument(POLICY.name, NO_POLICY))?;
         Ok(policy.generate(random))
     }
 
     /// Checks that the root password can be rotated: it must be stored in the connection's fields,
     /// not in the URL.
-    pub fn check_own_password(&self) -> Result<(), Refusal> {
-        for (field, kept) in [(USERNAME, &self.username), (PASSWORD, &self.password)] {
-            if kept.is_empty() {
-                let problem = "is not set on the connection, so the root password cannot be rotated";
-                return Err(Refusal::argument(field.name, problem));
+    pub fn check_root_rotatable(&self) -> Result<(), RequestError> {
+        for (field, stored) in [(USERNAME, &self.username), (PASSWORD, &self.password)] {
+            if stored.is_empty() {
+                let problem =
+                    "is not set on the connection, so the root password cannot be rotated";
+                return Err(RequestError::argument(field.name, problem));
             }
         }
-        match names_user(&self.url) {
+        match has_literal_credentials(&self.url) {
             false => Ok(()),
-            true => Err(Refusal::argument(
+            true => Err(RequestError::argument(
                 URL.name,
                 "contains literal credentials; replace them with {{username}} and \
                  {{password}} first",
@@ -276,18 +281,18 @@ impl Connection {
         }
     }
 
-    fn change(&mut self, request: &mut Request<'_>) -> Result<(), Refusal> {
+    fn update(&mut self, request: &mut Request<'_>) -> Result<(), RequestError> {
         let text = |field: &Field, old: &str| {
-            Ok::<_, Refusal>(request.text(field)?.unwrap_or(old.to_owned()))
+            Ok::<_, RequestError>(request.text(field)?.unwrap_or(old.to_owned()))
         };
         self.url = text(&URL, &self.url)?;
         self.username = text(&USERNAME, &self.username)?;
-        self.authorities = text(&AUTHORITIES, &self.authorities)?;
+        self.ca_certificates = text(&TLS_CA, &self.ca_certificates)?;
         self.certificate = text(&CERTIFICATE, &self.certificate)?;
         if let Some(key) = request.text(&PRIVATE_KEY)?.filter(|key| !key.is_empty()) {
             if !request.is_given(&CERTIFICATE) || self.certificate.is_empty() {
                 let problem = "send it together with tls_certificate";
-                return Err(Refusal::argument(PRIVATE_KEY.name, problem));
+                return Err(RequestError::argument(PRIVATE_KEY.name, problem));
             }
             self.certificate = format!("{}\n{key}", self.certificate);
         }
@@ -310,13 +315,13 @@ impl Connection {
             let number = number.filter(|_| connections <= DATABASE_CONNECTIONS_MAX);
             let problem = format!("must be at most {DATABASE_CONNECTIONS_MAX}");
             self.connections_max =
-                number.ok_or_else(|| Refusal::argument(CONNECTIONS.name, problem))?;
+                number.ok_or_else(|| RequestError::argument(CONNECTIONS.name, problem))?;
         }
         if self.url.is_empty() {
-            return Err(Refusal::argument(URL.name, "this field is required"));
+            return Err(RequestError::argument(URL.name, "this field is required"));
         }
         if !self.username_template.is_empty() {
-            let about = username::About {
+            let params = username::UsernameParams {
                 display_name: "token",
                 role: "role",
                 now: request.context.now,
@@ -324,7 +329,7 @@ impl Connection {
             username::check(
                 TEMPLATE.name,
                 &self.username_template,
-                &about,
+                &params,
                 request.random,
             )?;
         }
@@ -332,61 +337,66 @@ impl Connection {
     }
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<Connection>(scope.segment("name"))?.is_some())
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Connection>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let connection = request.get::<Connection>(request.segment("name"))?;
     let connection = connection.ok_or(NOT_FOUND)?;
     let authentication = match connection.is_plain {
         true => PLAIN,
         false => SCRAM,
     };
-    let mut shown = json!({
+    let mut data = json!({
         PLUGIN.name: POSTGRESQL,
         ALLOWED_ROLES.name: connection.allowed_roles,
         "root_credentials_rotate_statements": connection.rotation_statements,
         POLICY.name: connection.password_policy,
         "connection_details": {
-            URL.name: shown(&connection.url),
+            URL.name: redact(&connection.url),
             USERNAME.name: connection.username,
             TEMPLATE.name: connection.username_template,
             AUTHENTICATION.name: authentication,
-            AUTHORITIES.name: connection.authorities,
+            TLS_CA.name: connection.ca_certificates,
             CONNECTIONS.name: connection.connections_max,
         },
     });
-    settings::show(&connection.settings, &mut shown);
-    Ok(Reply::json(shown.to_string()))
+    settings::show(&connection.settings, &mut data);
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     unsupported::reject(request, FIELDS)?;
     let found = request.get::<Connection>(name)?;
     if found.is_none() && request.text(&PLUGIN)?.is_none() {
-        return Err(Refusal::argument(PLUGIN.name, "this field is required"));
+        return Err(RequestError::argument(
+            PLUGIN.name,
+            "this field is required",
+        ));
     }
     let mut connection = found.unwrap_or_default();
     let old_url = connection.url.clone();
-    let (old, user) = (place(&old_url), connection.username.clone());
-    connection.change(request)?;
+    let (old, user) = (database_target(&old_url), connection.username.clone());
+    connection.update(request)?;
     let change = connection.password_change.take();
-    let is_other =
-        request.is_given(&PASSWORD) || user != connection.username || old != place(&connection.url);
-    if is_other && (change.as_ref()).is_some_and(|change| change.is_unsettled(request.context.now))
+    let changes_login = request.is_given(&PASSWORD)
+        || user != connection.username
+        || old != database_target(&connection.url);
+    if changes_login
+        && (change.as_ref()).is_some_and(|change| change.is_unsettled(request.context.now))
     {
         return Err(pending());
     }
     if change.is_some() && user != connection.username {
         let problem = "cannot be changed until the unfinished password rotation is resolved; run \
              rotate-root first";
-        return Err(Refusal::argument(USERNAME.name, problem));
+        return Err(RequestError::argument(USERNAME.name, problem));
     }
     let is_verified = request.boolean(&VERIFY)?.unwrap_or(true);
     // A password that the request supplies and the database accepts supersedes an unfinished
@@ -394,9 +404,9 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     if !(request.is_given(&PASSWORD) && is_verified) {
         connection.password_change = change;
     }
-    if old != place(&connection.url)
-        && !request.boolean(&SAME)?.unwrap_or(false)
-        && credential::is_needed(request.context.view, request.mount.id, name)?
+    if old != database_target(&connection.url)
+        && !request.boolean(&SAME_DATABASE)?.unwrap_or(false)
+        && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
     {
         return Err(in_use(
             "connection_url points to a different database, and users issued by this \
@@ -407,19 +417,21 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     if is_verified {
         let call = PostgresCall {
             server: connection.server(request, name),
-            work: PostgresWork::Try,
+            work: PostgresOperation::TestConnection,
         };
-        if let PostgresAnswer::Refused(problem) | PostgresAnswer::Unreachable(problem) =
-            request.ask_postgres(call)?
+        if let PostgresOutcome::Refused(problem) | PostgresOutcome::Unreachable(problem) =
+            request.call_postgres(call)?
         {
             let message = format!("failed to log in to the database: {problem}");
-            return Err(Refusal::argument(URL.name, message));
+            return Err(RequestError::argument(URL.name, message));
         }
     }
     let mut warnings = settings::update(&mut connection.settings, request)?;
     // The URL can specify its own user.
     let may_change_admin = user != connection.username || old_url != connection.url;
-    if may_change_admin && credential::is_needed(request.context.view, request.mount.id, name)? {
+    if may_change_admin
+        && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
+    {
         warnings.extend(check_admin(
             request,
             connection.server(request, name),
@@ -443,18 +455,18 @@ fn check_admin(
     request: &Request<'_>,
     server: PostgresServer,
     is_verified: bool,
-) -> Result<Option<String>, Refusal> {
-    let work = PostgresWork::CheckAdmin;
-    match request.ask_postgres(PostgresCall { server, work })? {
-        PostgresAnswer::Done => Ok(None),
-        PostgresAnswer::Refused(problem) => Err(in_use(format!(
+) -> Result<Option<String>, RequestError> {
+    let work = PostgresOperation::CheckAdmin;
+    match request.call_postgres(PostgresCall { server, work })? {
+        PostgresOutcome::Done => Ok(None),
+        PostgresOutcome::Refused(problem) => Err(in_use(format!(
             "{problem}; grant these privileges, or revoke the leases first"
         ))),
-        PostgresAnswer::Unreachable(problem) => {
+        PostgresOutcome::Unreachable(problem) => {
             let problem =
                 format!("failed to check that the admin can revoke the existing users: {problem}");
             match is_verified {
-                true => Err(Refusal::argument(URL.name, problem)),
+                true => Err(RequestError::argument(URL.name, problem)),
                 false => Ok(Some(problem)),
             }
         }
@@ -462,9 +474,9 @@ fn check_admin(
 }
 
 /// Deletes a connection, unless it is still needed to revoke issued users.
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
-    if credential::is_needed(request.context.view, request.mount.id, name)? {
+    if credential::connection_has_credentials(request.context.view, request.mount.id, name)? {
         return Err(in_use(
             "users issued by this connection still exist; revoke their leases first",
         ));
@@ -479,8 +491,8 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-fn in_use(message: impl Into<Cow<'static, str>>) -> Refusal {
-    Refusal::new(ErrorKind::FailedPrecondition, "CONNECTION_IN_USE", "").saying(message)
+fn in_use(message: impl Into<Cow<'static, str>>) -> RequestError {
+    RequestError::new(ErrorKind::FailedPrecondition, "CONNECTION_IN_USE", "").with_message(message)
 }
 
 #[cfg(test)]
@@ -488,8 +500,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn roles_are_allowed_by_their_names() {
-        for (pattern, role, wanted) in [
+    fn allowed_roles_match_wildcards() {
+        for (pattern, role, expected) in [
             ("*", "r", true),
             ("r", "r", true),
             ("r", "rs", false),
@@ -499,7 +511,7 @@ mod tests {
             ("*-ro", "app-rw", false),
             ("*p*", "app", true),
         ] {
-            assert_eq!(fits(pattern, role), wanted, "{pattern} {role}");
+            assert_eq!(glob_matches(pattern, role), expected, "{pattern} {role}");
         }
     }
 }

@@ -3,13 +3,13 @@
 use serde_json::Value;
 use tenure_core::cluster_version::ClusterVersion;
 
-use super::{tests::world, *};
-use crate::{postgres::PostgresAnswer, testing::*};
+use super::{tests::cluster, *};
+use crate::{postgres::PostgresOutcome, testing::*};
 
-fn warnings(world: &mut TestCluster, path: &str, data: &Value) -> Vec<String> {
+fn warnings(cluster: &mut TestCluster, path: &str, data: &Value) -> Vec<String> {
     let data = data.to_string();
-    let request = TestRequest::of(Verb::Write, data.as_bytes());
-    world.ask(path, request).unwrap().warnings
+    let request = TestRequest::from_verb(Verb::Write, data.as_bytes());
+    cluster.request(path, request).unwrap().warnings
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn unsupported_fields_are_rejected_unless_they_have_the_default_value() {
             json!(null),
         ),
     ] {
-        let (mut world, mut data) = (world(), base.clone());
+        let (mut world, mut data) = (cluster(), base.clone());
         let before = world.store.records().clone();
         data[field] = value;
         let error = world.write(path, data.clone()).unwrap_err().to_string();
@@ -87,7 +87,7 @@ fn unsupported_fields_are_rejected_unless_they_have_the_default_value() {
 
 #[test]
 fn live_data_is_not_returned_for_a_snapshot() {
-    let mut world = world();
+    let mut world = cluster();
     for path in ["db/static-creds/other", "db/static-roles/other"] {
         let read = world.read_with(path, json!({"read_snapshot_id": "1"}));
         let error = read.err().unwrap().to_string();
@@ -100,7 +100,7 @@ fn live_data_is_not_returned_for_a_snapshot() {
 
 #[test]
 fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
-    let mut world = world();
+    let mut world = cluster();
     let data = json!({
         "plugin_version": "v1.2.3",
         "disable_automated_rotation": true,
@@ -139,7 +139,7 @@ fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
 
 #[test]
 fn a_separate_private_key_is_used_and_never_returned() {
-    let mut world = world();
+    let mut world = cluster();
     let data = json!({"tls_certificate": "certificate", "private_key": "canary-key"});
     world.write("db/config/pg", data).unwrap();
     assert!(
@@ -152,14 +152,15 @@ fn a_separate_private_key_is_used_and_never_returned() {
     world.read("db/creds/app").unwrap();
     let record = world.rows::<Credentials>()[0].value.clone();
     let checked = world.commit(|context, _| {
-        let crate::EndedCredential::Postgres(server, user) = crate::end_of(context, &record)?
+        let crate::CredentialRevocation::Postgres(server, user) =
+            crate::credential_revocation(context, &record)?
         else {
             panic!("not a PostgreSQL user");
         };
         assert_eq!(server.certificate.expose(), "certificate\ncanary-key");
         assert_eq!(user.source, "db/creds/app");
         let txn = Default::default();
-        Ok::<_, Refusal>(tenure_core::token::Plan { txn, response: () })
+        Ok::<_, RequestError>(tenure_core::token::Plan { txn, response: () })
     });
     checked.unwrap();
 }
@@ -168,14 +169,14 @@ fn a_separate_private_key_is_used_and_never_returned() {
 fn ignored_keys_of_credential_config_are_named() {
     let data = json!({"credential_config": {"key_bits": 4096, "password_policy": ""}});
     assert_eq!(
-        warnings(&mut world(), "db/roles/app", &data),
+        warnings(&mut cluster(), "db/roles/app", &data),
         [r#"credential_config: ignored keys ["key_bits"]"#]
     );
 }
 
 #[test]
 fn only_a_new_connection_needs_plugin_name() {
-    let mut world = world();
+    let mut world = cluster();
     let data = json!({"connection_url": "postgresql://db/app"});
     let error = world.write("db/config/new", data.clone()).unwrap_err();
     assert_eq!(error.to_string(), "plugin_name: this field is required");
@@ -184,18 +185,18 @@ fn only_a_new_connection_needs_plugin_name() {
 
 #[test]
 fn a_new_admin_is_checked_only_while_users_exist() {
-    let mut world = world();
+    let mut world = cluster();
     let admin = |name: &str| json!({"username": name, "verify_connection": false});
-    let denied = PostgresAnswer::Refused("it cannot revoke them".to_owned());
+    let denied = PostgresOutcome::Refused("it cannot revoke them".to_owned());
     world.database = denied.clone();
     world.write("db/config/pg", admin("second")).unwrap();
-    world.database = PostgresAnswer::Done;
+    world.database = PostgresOutcome::Done;
     world.read("db/creds/app").unwrap();
     world.database = denied;
     world.write("db/config/pg", admin("second")).unwrap();
     let rejected = world.write("db/config/pg", admin("third"));
     assert_eq!(reason(rejected), "CONNECTION_IN_USE");
-    world.database = PostgresAnswer::Unreachable("no route".to_owned());
+    world.database = PostgresOutcome::Unreachable("no route".to_owned());
     let warned = warnings(&mut world, "db/config/pg", &admin("third"));
     assert!(warned[0].starts_with("failed to check"), "{warned:?}");
 }

@@ -20,7 +20,7 @@ use prost::Message;
 use serde_json::json;
 use tenure_core::{
     lease::credential::NewCredential,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendKey, CredentialRecord, Credentials, ReadError, Table},
     types::{Path, Secret, Ttl, TtlRequest},
 };
@@ -28,8 +28,10 @@ use tenure_core::{
 pub(crate) use self::rotation::{begin_due, due, finish};
 use self::{connection::Connection, role::Role, rotation::check_server};
 use crate::{
-    backend::{Backend, Endpoint, Kind, Reply, Verb},
-    postgres::{EndedUser, PostgresCall, PostgresServer, PostgresWork, Statements},
+    backend::{Backend, Endpoint, MountKind, Reply, Verb},
+    postgres::{
+        PostgresCall, PostgresOperation, PostgresServer, PostgresUserRevocation, Statements,
+    },
     records::{self, Record},
     refusals::NO_SUCH_PATH,
     request::{Request, Scope},
@@ -41,7 +43,7 @@ const RENEW: &str = r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#;
 /// The engine.
 pub static BACKEND: Backend = Backend {
     name: "database",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: None,
     built_in: false,
     help: "Issues PostgreSQL users, each with its own password and lease. When the lease \
@@ -77,12 +79,7 @@ pub static BACKEND: Backend = Backend {
             connection::delete,
             "Delete a connection. Fails while users that it issued still exist.",
         ),
-        Endpoint::new(
-            Verb::List,
-            "roles",
-            role::list,
-            "List all roles.",
-        ),
+        Endpoint::new(Verb::List, "roles", role::list, "List all roles."),
         Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
         Endpoint {
             fields: role::FIELDS,
@@ -174,7 +171,7 @@ pub static BACKEND: Backend = Backend {
 
 /// The data needed to renew and revoke a user, even if its role is changed or deleted.
 #[derive(prost::Message)]
-struct User {
+struct IssuedUser {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(string, repeated, tag = "2")]
@@ -183,8 +180,8 @@ struct User {
     renewal: Vec<String>,
 }
 
-impl User {
-    fn of(record: &CredentialRecord) -> Result<Self, Refusal> {
+impl IssuedUser {
+    fn from_record(record: &CredentialRecord) -> Result<Self, RequestError> {
         let user = Self::decode(record.data.expose().as_slice());
         let malformed = ReadError::Malformed {
             table: Credentials::NAME,
@@ -193,29 +190,30 @@ impl User {
     }
 }
 
-fn create_user(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let role = request.get::<Role>(name)?;
-    let role = role.ok_or_else(|| Refusal::invalid("unknown role"))?;
-    let connection = Connection::of(request, &role.connection)?;
+    let role = role.ok_or_else(|| RequestError::invalid("unknown role"))?;
+    let connection = Connection::load(request, &role.connection)?;
     connection.check_role(name)?;
     let server = connection.server(request, &role.connection);
     check_server(request, &server)?;
     let display_name = request
         .caller
         .map_or("", |caller| caller.entry().record().display_name.as_str());
-    let about = username::About {
+    let params = username::UsernameParams {
         display_name,
         role: name,
         now: request.context.now,
     };
-    let username = username::render(connection.template(), &about, request.random);
-    let username = username.map_err(|problem| Refusal::argument("username_template", problem))?;
+    let username = username::render(connection.template(), &params, request.random);
+    let username =
+        username.map_err(|problem| RequestError::argument("username_template", problem))?;
     let password =
         connection.new_password(&request.scope, &role.password_policy, request.random)?;
     let path = format!("{}/creds/{name}", request.mount.path.as_str());
-    let path = Path::parse(&path).map_err(|error| Refusal::argument("path", error))?;
-    let user = User {
+    let path = Path::parse(&path).map_err(|error| RequestError::argument("path", error))?;
+    let user = IssuedUser {
         name: username.clone(),
         revocation: role.revocation.clone(),
         renewal: role.renewal.clone(),
@@ -240,7 +238,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     let granted = request.issue(new, |lease| PostgresCall {
         server,
-        work: PostgresWork::Run(Statements {
+        work: PostgresOperation::Run(Statements {
             ttl: lease.ttl,
             ..statements
         }),
@@ -257,7 +255,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 pub(crate) fn servers(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<(Vec<PostgresServer>, Option<BackendKey>), Refusal> {
+) -> Result<(Vec<PostgresServer>, Option<BackendKey>), RequestError> {
     let rows = rotation::page(scope, after)?;
     let mut servers = Vec::new();
     for row in rows.iter().filter(|row| row.key.kind == Connection::KIND) {
@@ -272,16 +270,16 @@ pub(crate) fn renew(
     scope: &Scope<'_>,
     record: &CredentialRecord,
     ttl: Ttl,
-) -> Result<PostgresCall, Refusal> {
-    let user = User::of(record)?;
-    let connection = Connection::of(scope, &record.connection)?;
+) -> Result<PostgresCall, RequestError> {
+    let user = IssuedUser::from_record(record)?;
+    let connection = Connection::load(scope, &record.connection)?;
     let mut texts = statement_list::decode(&user.renewal);
     if texts.is_empty() {
         texts.push(RENEW.to_owned());
     }
     Ok(PostgresCall {
         server: connection.server(scope, &record.connection),
-        work: PostgresWork::Run(Statements {
+        work: PostgresOperation::Run(Statements {
             texts,
             name: user.name,
             password: None,
@@ -292,21 +290,21 @@ pub(crate) fn renew(
 }
 
 /// Returns the server on which to revoke a user, and how to revoke it.
-pub(crate) fn end(
+pub(crate) fn revocation(
     scope: &Scope<'_>,
     record: &CredentialRecord,
-) -> Result<(PostgresServer, EndedUser), Refusal> {
-    let user = User::of(record)?;
-    let connection = Connection::of(scope, &record.connection)?;
+) -> Result<(PostgresServer, PostgresUserRevocation), RequestError> {
+    let user = IssuedUser::from_record(record)?;
+    let connection = Connection::load(scope, &record.connection)?;
     let lease = record.lease.text();
     let source = lease
         .rsplit_once('/')
         .map_or(lease.as_str(), |(path, _)| path);
-    let ended = EndedUser {
+    let revocation = PostgresUserRevocation {
         source: source.to_owned(),
-        is_retry: record.refusals > 0,
+        is_retry: record.failures > 0,
         name: user.name,
         texts: statement_list::decode(&user.revocation),
     };
-    Ok((connection.server(scope, &record.connection), ended))
+    Ok((connection.server(scope, &record.connection), revocation))
 }

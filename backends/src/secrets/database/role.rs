@@ -1,7 +1,7 @@
 //! Dynamic roles: the statements that create, renew and revoke users, and their TTLs.
 
 use serde_json::{Value, json};
-use tenure_core::{refusal::Refusal, types::Ttl};
+use tenure_core::{request_error::RequestError, types::Ttl};
 
 use super::static_role::StaticRole;
 use crate::{
@@ -72,21 +72,21 @@ pub(super) const FIELDS: &[Field] = &[
 ];
 
 /// Reads and writes a role's password policy override, which is part of `credential_config`.
-pub(super) struct OwnPolicy;
+pub(super) struct RolePasswordPolicy;
 
-impl OwnPolicy {
+impl RolePasswordPolicy {
     pub const FIELD: Field = CONFIG;
     const NAME: &str = "password_policy";
 
     /// Returns the policy name in the request, or `None` if `credential_config` is omitted.
-    pub fn of(request: &Request<'_>) -> Result<Option<String>, Refusal> {
+    pub fn from_request(request: &Request<'_>) -> Result<Option<String>, RequestError> {
         let config = request.map(&CONFIG)?;
         let name = config.map(|mut config| config.remove(Self::NAME).flatten());
         Ok(name.map(Option::unwrap_or_default))
     }
 
     /// Returns a warning that names the keys which do not apply to passwords.
-    pub fn warning(request: &Request<'_>) -> Result<Option<String>, Refusal> {
+    pub fn warning(request: &Request<'_>) -> Result<Option<String>, RequestError> {
         let config = request.map(&CONFIG)?.unwrap_or_default();
         let ignored = config.keys().filter(|key| *key != Self::NAME);
         // The client chooses the names, so their number and length are bounded here.
@@ -96,9 +96,9 @@ impl OwnPolicy {
     }
 
     /// Adds the policy name to a read response, unless it is empty.
-    pub fn show(name: &str, shown: &mut Value) {
+    pub fn add_to_response(name: &str, data: &mut Value) {
         if !name.is_empty() {
-            shown[CONFIG.name] = json!({ Self::NAME: name });
+            data[CONFIG.name] = json!({ Self::NAME: name });
         }
     }
 }
@@ -130,33 +130,33 @@ impl Record for Role {
     const KIND: u8 = 1;
 }
 
-fn lifetime(seconds: u64) -> Option<Ttl> {
+fn optional_ttl(seconds: u64) -> Option<Ttl> {
     let ttl = Ttl::from_seconds(seconds).ok();
     ttl.filter(|ttl| !ttl.is_zero())
 }
 
 impl Role {
     pub fn default_ttl(&self) -> Option<Ttl> {
-        lifetime(self.default_ttl_s)
+        optional_ttl(self.default_ttl_s)
     }
 
     pub fn max_ttl(&self) -> Option<Ttl> {
-        lifetime(self.max_ttl_s)
+        optional_ttl(self.max_ttl_s)
     }
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<Role>(scope.segment("name"))?.is_some())
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Role>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = request.get::<Role>(request.segment("name"))?;
     let role = role.ok_or(NOT_FOUND)?;
-    let mut shown = json!({
+    let mut data = json!({
         CONNECTION.name: role.connection,
         CREATION.name: role.creation,
         REVOCATION.name: role.revocation,
@@ -166,14 +166,14 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         MAX_TTL.name: role.max_ttl_s,
         KIND.name: "password",
     });
-    OwnPolicy::show(&role.password_policy, &mut shown);
-    Ok(Reply::json(shown.to_string()))
+    RolePasswordPolicy::add_to_response(&role.password_policy, &mut data);
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     if request.get::<StaticRole>(name)?.is_some() {
-        return Err(Refusal::invalid(
+        return Err(RequestError::invalid(
             "a static role with this name already exists",
         ));
     }
@@ -191,7 +191,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
             *statements = given;
         }
     }
-    if let Some(policy) = OwnPolicy::of(request)? {
+    if let Some(policy) = RolePasswordPolicy::from_request(request)? {
         role.password_policy = policy;
     }
     for (field, seconds) in [
@@ -199,29 +199,38 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         (MAX_TTL, &mut role.max_ttl_s),
     ] {
         if request.is_negative(&field) {
-            return Err(Refusal::argument(field.name, "must not be negative"));
+            return Err(RequestError::argument(field.name, "must not be negative"));
         }
         if let Some(given) = request.duration(&field)? {
             *seconds = given.as_seconds();
         }
     }
     if role.connection.is_empty() {
-        return Err(Refusal::argument(CONNECTION.name, "this field is required"));
+        return Err(RequestError::argument(
+            CONNECTION.name,
+            "this field is required",
+        ));
     }
     if role.creation.is_empty() {
-        return Err(Refusal::argument(CREATION.name, "this field is required"));
+        return Err(RequestError::argument(
+            CREATION.name,
+            "this field is required",
+        ));
     }
     if role.max_ttl_s > 0 && role.default_ttl_s > role.max_ttl_s {
-        return Err(Refusal::argument(DEFAULT_TTL.name, "must not exceed max_ttl"));
+        return Err(RequestError::argument(
+            DEFAULT_TTL.name,
+            "must not exceed max_ttl",
+        ));
     }
     request.put(name, &role)?;
     Ok(Reply {
-        warnings: OwnPolicy::warning(request)?.into_iter().collect(),
+        warnings: RolePasswordPolicy::warning(request)?.into_iter().collect(),
         ..Reply::default()
     })
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name").to_owned();
     request.delete::<Role>(&name);
     Ok(Reply::default())

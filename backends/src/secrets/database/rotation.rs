@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tenure_core::{
     random::Random,
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendKey, BackendRows, Row, Txn, key_of, range_of, successor},
     types::{Secret, UnixMillis, limits::PAGE_ROWS_MAX},
 };
@@ -17,52 +17,55 @@ use super::{
 };
 use crate::{
     backend::Reply,
-    credentials::{refused, unreachable},
-    follow_up::{FollowUp, PasswordOf, Proofs, Rotation, RotationOutcome},
-    postgres::{PostgresAnswer, PostgresCall, PostgresServer, PostgresWork},
+    credentials::{external_rejection, external_unreachable},
+    follow_up::{FollowUp, PasswordOwner, PasswordProbes, Rotation, RotationOutcome},
+    postgres::{PostgresCall, PostgresOperation, PostgresOutcome, PostgresServer},
     records::{self, Record},
     request::{Request, Scope},
     rotation::DuePasswords,
 };
 
 /// Checks that the database accepts a login, before anything is started.
-pub(super) fn check_server(request: &Request<'_>, server: &PostgresServer) -> Result<(), Refusal> {
+pub(super) fn check_server(
+    request: &Request<'_>,
+    server: &PostgresServer,
+) -> Result<(), RequestError> {
     let call = PostgresCall {
         server: server.clone(),
-        work: PostgresWork::LogIn,
+        work: PostgresOperation::LogIn,
     };
-    match request.ask_postgres(call)? {
-        PostgresAnswer::Done => Ok(()),
-        PostgresAnswer::Refused(problem) => Err(refused(problem)),
-        PostgresAnswer::Unreachable(problem) => Err(unreachable(problem)),
+    match request.call_postgres(call)? {
+        PostgresOutcome::Done => Ok(()),
+        PostgresOutcome::Refused(problem) => Err(external_rejection(problem)),
+        PostgresOutcome::Unreachable(problem) => Err(external_unreachable(problem)),
     }
 }
 
 /// Rotates the password of the connection's user. The new password is never returned.
-pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let connection = request.get::<Connection>(name)?;
-    let mut connection = connection.ok_or_else(|| Refusal::invalid("unknown connection"))?;
-    connection.check_own_password()?;
+    let mut connection = connection.ok_or_else(|| RequestError::invalid("unknown connection"))?;
+    connection.check_root_rotatable()?;
     check_server(request, &connection.server(request, name))?;
     let (now, mut change) = (request.context.now, connection.password_change.take());
-    let draw = || connection.new_password(&request.scope, "", request.random);
-    let next = PasswordChange::begin(&mut change, now, draw)?;
+    let generate = || connection.new_password(&request.scope, "", request.random);
+    let next = PasswordChange::begin(&mut change, now, generate)?;
     connection.password_change = change;
     let texts = (&*connection.rotation_statements, &*connection.username);
     let statements = set_password(texts, next, connection.is_plain)?;
-    let work = PostgresWork::Run(statements);
-    let rotation = of_root(request, name, &connection, work);
+    let work = PostgresOperation::Run(statements);
+    let rotation = root_rotation(request, name, &connection, work);
     request.put(name, &connection)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));
     Ok(Reply::default())
 }
 
 /// Closes a connection's open sessions.
-pub(super) fn reset(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn reset(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let connection = request.get::<Connection>(name)?;
-    let connection = connection.ok_or_else(|| Refusal::invalid("unknown connection"))?;
+    let connection = connection.ok_or_else(|| RequestError::invalid("unknown connection"))?;
     let key = connection.server(request, name).connection;
     request.follow_up(FollowUp::Reset(key));
     Ok(Reply::default())
@@ -70,26 +73,31 @@ pub(super) fn reset(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 /// Returns the rotation that sets a connection's root password, or that checks the outcome of an
 /// earlier attempt.
-fn of_root(scope: &Scope<'_>, name: &str, connection: &Connection, work: PostgresWork) -> Rotation {
+fn root_rotation(
+    scope: &Scope<'_>,
+    name: &str,
+    connection: &Connection,
+    work: PostgresOperation,
+) -> Rotation {
     let server = connection.server(scope, name);
-    let with = |password: &Secret<String>| PostgresServer {
+    let with_password = |password: &Secret<String>| PostgresServer {
         password: password.clone(),
         next_password: None,
         ..server.clone()
     };
-    let proofs = server.next_password.as_ref().map(|next| Proofs {
-        old: with(&server.password),
-        next: with(next),
+    let probes = server.next_password.as_ref().map(|next| PasswordProbes {
+        old: with_password(&server.password),
+        next: with_password(next),
     });
     Rotation {
-        of: PasswordOf {
+        owner: PasswordOwner {
             mount: scope.mount.id,
             is_root: true,
             name: name.to_owned(),
         },
-        began: scope.context.now,
+        started_at: scope.context.now,
         call: PostgresCall { server, work },
-        proofs,
+        probes,
         request: None,
     }
 }
@@ -98,7 +106,7 @@ fn of_root(scope: &Scope<'_>, name: &str, connection: &Connection, work: Postgre
 pub(super) fn page(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<Vec<Row<BackendRows>>, Refusal> {
+) -> Result<Vec<Row<BackendRows>>, RequestError> {
     let (mut start, end) = range_of::<BackendRows>(scope.mount.id.as_bytes());
     if let Some(after) = after {
         start = successor(&key_of::<BackendRows>(&after));
@@ -111,7 +119,7 @@ pub(super) fn page(
 pub(crate) fn due(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<(Vec<DuePasswords>, Option<BackendKey>), Refusal> {
+) -> Result<(Vec<DuePasswords>, Option<BackendKey>), RequestError> {
     let (now, rows) = (scope.context.now, page(scope, after)?);
     let mut due: BTreeMap<String, DuePasswords> = BTreeMap::new();
     for row in &rows {
@@ -129,17 +137,23 @@ pub(crate) fn due(
             _ => continue,
         };
         let Some(name) = connection else { continue };
-        let of = PasswordOf {
+        let owner = PasswordOwner {
             mount: scope.mount.id,
             is_root,
             name: row.value.name.clone(),
         };
-        if let Some(known) = due.get_mut(&name) {
-            known.of.push(of);
+        if let Some(existing) = due.get_mut(&name) {
+            existing.owners.push(owner);
         } else if let Some(connection) = scope.get::<Connection>(&name)? {
             let server = connection.server(scope, &name);
-            let of = vec![of];
-            due.insert(name, DuePasswords { server, of });
+            let owner = vec![owner];
+            due.insert(
+                name,
+                DuePasswords {
+                    server,
+                    owners: owner,
+                },
+            );
         }
     }
     let next = rows.last().map(|row| row.key);
@@ -150,13 +164,13 @@ pub(crate) fn due(
 /// only checks the outcome of the last attempt, since no caller requested a rotation.
 pub(crate) fn begin_due(
     scope: &Scope<'_>,
-    of: &PasswordOf,
+    owner: &PasswordOwner,
     random: &mut dyn Random,
-) -> Result<Option<(Txn, Rotation)>, Refusal> {
-    let (now, name) = (scope.context.now, of.name.as_str());
+) -> Result<Option<(Txn, Rotation)>, RequestError> {
+    let (now, name) = (scope.context.now, owner.name.as_str());
     let mut txn = Txn::default();
-    let place = (scope.mount.id, name.into());
-    if of.is_root {
+    let record_id = (scope.mount.id, name.into());
+    if owner.is_root {
         let connection = scope.get::<Connection>(name)?;
         let Some(mut connection) = connection else {
             return Ok(None);
@@ -169,8 +183,8 @@ pub(crate) fn begin_due(
         // The new password already exists, so the generator is never called.
         PasswordChange::begin(&mut change, now, || Err(pending()))?;
         connection.password_change = change;
-        records::write(scope.context, place, &connection, &mut txn, random)?;
-        let rotation = of_root(scope, name, &connection, PostgresWork::LogIn);
+        records::write(scope.context, record_id, &connection, &mut txn, random)?;
+        let rotation = root_rotation(scope, name, &connection, PostgresOperation::LogIn);
         return Ok(Some((txn, rotation)));
     }
     let role = scope.get::<StaticRole>(name)?;
@@ -181,7 +195,7 @@ pub(crate) fn begin_due(
         return Ok(None);
     };
     let rotation = role.begin(scope, name, &connection, random)?;
-    records::write(scope.context, place, &role, &mut txn, random)?;
+    records::write(scope.context, record_id, &role, &mut txn, random)?;
     Ok(Some((txn, rotation)))
 }
 
@@ -189,31 +203,31 @@ pub(crate) fn begin_due(
 /// is stale.
 pub(crate) fn finish(
     scope: &Scope<'_>,
-    (of, began): (&PasswordOf, UnixMillis),
+    (owner, started_at): (&PasswordOwner, UnixMillis),
     outcome: RotationOutcome,
     random: &mut dyn Random,
-) -> Result<Option<Txn>, Refusal> {
-    let (context, name) = (scope.context, of.name.as_str());
+) -> Result<Option<Txn>, RequestError> {
+    let (context, name) = (scope.context, owner.name.as_str());
     let mut txn = Txn::default();
-    let place = (scope.mount.id, name.into());
-    let is_of = |change: &PasswordChange| change.is_of(began, context.now);
-    if of.is_root {
+    let record_id = (scope.mount.id, name.into());
+    let is_current = |change: &PasswordChange| change.is_current_attempt(started_at, context.now);
+    if owner.is_root {
         let root = scope.get::<Connection>(name)?;
-        let root = root.filter(|root| root.password_change.as_ref().is_some_and(is_of));
+        let root = root.filter(|root| root.password_change.as_ref().is_some_and(is_current));
         let Some(mut root) = root else {
             return Ok(None);
         };
         let (change, password) = (&mut root.password_change, &mut root.password);
         PasswordChange::settle(change, password, outcome, context.now);
-        records::write(context, place, &root, &mut txn, random)?;
+        records::write(context, record_id, &root, &mut txn, random)?;
         return Ok(Some(txn));
     }
     let role = scope.get::<StaticRole>(name)?;
-    let Some(mut role) = role.filter(|role| role.change.as_ref().is_some_and(is_of)) else {
+    let Some(mut role) = role.filter(|role| role.change.as_ref().is_some_and(is_current)) else {
         return Ok(None);
     };
     match role.finish(outcome, context.now) {
-        true => records::write(context, place, &role, &mut txn, random)?,
+        true => records::write(context, record_id, &role, &mut txn, random)?,
         false => {
             let barrier = context.view.barrier();
             let key = BackendKey::new(barrier, scope.mount.id, StaticRole::KIND, name);

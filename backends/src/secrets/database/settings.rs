@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tenure_core::{
     cluster_version::{self, ClusterVersion},
-    refusal::Refusal,
+    request_error::RequestError,
 };
 
 use crate::{
@@ -47,7 +47,7 @@ pub(super) type Settings = BTreeMap<String, String>;
 pub(super) fn update(
     settings: &mut Settings,
     request: &Request<'_>,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<String>, RequestError> {
     let mut warnings = Vec::new();
     for field in [
         PLUGIN_VERSION,

@@ -1,22 +1,22 @@
 //! Static roles: existing database users whose passwords Tenure stores and rotates periodically.
 
 use serde_json::json;
-use tenure_core::{random::Random, refusal::Refusal, types::UnixMillis};
+use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis};
 
 use super::{
     change::{PasswordChange, pending, set_password},
     connection::Connection,
-    role::{CONNECTION, KIND, OwnPolicy, Role},
+    role::{CONNECTION, KIND, Role, RolePasswordPolicy},
     rotation::check_server,
     unsupported,
 };
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
-    follow_up::{FollowUp, PasswordOf, Rotation, RotationOutcome},
+    follow_up::{FollowUp, PasswordOwner, Rotation, RotationOutcome},
     json::time,
     limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
-    postgres::{PostgresCall, PostgresWork},
+    postgres::{PostgresCall, PostgresOperation},
     records::Record,
     refusals::NOT_FOUND,
     request::{Request, Scope},
@@ -46,7 +46,7 @@ pub(super) const FIELDS: &[Field] = &[
     PERIOD,
     STATEMENTS,
     KIND,
-    OwnPolicy::FIELD,
+    RolePasswordPolicy::FIELD,
     unsupported::STATIC_SCHEDULE,
     unsupported::STATIC_WINDOW,
     unsupported::SKIP_IMPORT,
@@ -57,7 +57,7 @@ pub(super) const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
 /// Prevents a static role from managing the connection's own user, even if that user is set only in
 /// the URL.
-const NOT_OWN: &str = "DO $tenure$ BEGIN IF session_user = '{{name}}' THEN
+const REJECT_CONNECTION_USER: &str = "DO $tenure$ BEGIN IF session_user = '{{name}}' THEN
 RAISE EXCEPTION 'this is the user of the connection: rotate-root changes its password'; END IF; END $tenure$";
 
 /// A stored static role.
@@ -90,7 +90,7 @@ impl Record for StaticRole {
 }
 
 impl StaticRole {
-    fn next_change(&self) -> UnixMillis {
+    fn next_rotation(&self) -> UnixMillis {
         UnixMillis::new(self.changed_ms).saturating_add_ms(self.period_s.saturating_mul(1_000))
     }
 
@@ -98,7 +98,7 @@ impl StaticRole {
     pub fn is_due(&self, now: UnixMillis) -> bool {
         match &self.change {
             Some(change) => change.is_due(now),
-            None => self.next_change() <= now,
+            None => self.next_rotation() <= now,
         }
     }
 
@@ -109,33 +109,35 @@ impl StaticRole {
         name: &str,
         connection: &Connection,
         random: &mut dyn Random,
-    ) -> Result<Rotation, Refusal> {
+    ) -> Result<Rotation, RequestError> {
         // Check on every rotation, because the connection's allowed roles and user may have
         // changed.
         connection.check_role(name)?;
         if self.username == connection.username {
             let problem = "is the connection's own user; use rotate-root to change its password";
-            return Err(Refusal::argument(USERNAME.name, problem));
+            return Err(RequestError::argument(USERNAME.name, problem));
         }
         let now = scope.context.now;
-        let draw = || connection.new_password(scope, &self.password_policy, random);
-        let next = PasswordChange::begin(&mut self.change, now, draw)?;
+        let generate = || connection.new_password(scope, &self.password_policy, random);
+        let next = PasswordChange::begin(&mut self.change, now, generate)?;
         let texts = (&*self.statements, &*self.username);
         let mut statements = set_password(texts, next, connection.is_plain)?;
-        statements.texts.insert(0, NOT_OWN.to_owned());
+        statements
+            .texts
+            .insert(0, REJECT_CONNECTION_USER.to_owned());
         Ok(Rotation {
-            of: PasswordOf {
+            owner: PasswordOwner {
                 mount: scope.mount.id,
                 is_root: false,
                 name: name.to_owned(),
             },
-            began: now,
+            started_at: now,
             call: PostgresCall {
                 server: connection.server(scope, &self.connection),
-                work: PostgresWork::Run(statements),
+                work: PostgresOperation::Run(statements),
             },
             // No login probes, because the user may not be allowed to log in from this host.
-            proofs: None,
+            probes: None,
             request: None,
         })
     }
@@ -144,11 +146,11 @@ impl StaticRole {
     /// case the role must be deleted.
     pub fn finish(&mut self, outcome: RotationOutcome, now: UnixMillis) -> bool {
         let is_first = self.change.as_ref().is_some_and(PasswordChange::is_first);
-        let is_refused = is_first && outcome == RotationOutcome::Untouched;
+        let is_rejected = is_first && outcome == RotationOutcome::Untouched;
         let outcome = match outcome {
             RotationOutcome::Untouched if self.password.is_empty() && is_first => return false,
             // The rotation is still due, so retry it.
-            RotationOutcome::Untouched => RotationOutcome::Doubtful,
+            RotationOutcome::Untouched => RotationOutcome::Unknown,
             outcome => outcome,
         };
         PasswordChange::settle(&mut self.change, &mut self.password, outcome, now);
@@ -157,67 +159,69 @@ impl StaticRole {
         }
         // The database may have rejected this particular password, so the next attempt generates a
         // new one.
-        if let Some(change) = self.change.as_mut().filter(|_| is_refused) {
+        if let Some(change) = self.change.as_mut().filter(|_| is_rejected) {
             change.next.clear();
         }
         true
     }
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(scope.get::<StaticRole>(scope.segment("name"))?.is_some())
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<StaticRole>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, READ_FIELDS)?;
     let role = request.get::<StaticRole>(request.segment("name"))?;
     let role = role.ok_or(NOT_FOUND)?;
-    let mut shown = json!({
+    let mut data = json!({
         CONNECTION.name: role.connection,
         USERNAME.name: role.username,
         PERIOD.name: role.period_s,
         STATEMENTS.name: role.statements,
         KIND.name: "password",
     });
-    OwnPolicy::show(&role.password_policy, &mut shown);
+    RolePasswordPolicy::add_to_response(&role.password_policy, &mut data);
     if role.changed_ms > 0 {
-        shown["last_vault_rotation"] = time(UnixMillis::new(role.changed_ms)).into();
+        data["last_vault_rotation"] = time(UnixMillis::new(role.changed_ms)).into();
     }
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, FIELDS)?;
     let name = request.segment("name");
     if request.get::<Role>(name)?.is_some() {
-        return Err(Refusal::invalid("a dynamic role with this name already exists"));
+        return Err(RequestError::invalid(
+            "a dynamic role with this name already exists",
+        ));
     }
     let found = request.get::<StaticRole>(name)?;
     let is_new = found.is_none();
     let mut role = found.unwrap_or_default();
-    for (field, kept) in [
+    for (field, stored) in [
         (CONNECTION, &mut role.connection),
         (USERNAME, &mut role.username),
     ] {
         match request.text(&field)?.filter(|text| !text.is_empty()) {
-            Some(given) if is_new => *kept = given,
-            Some(given) if given != *kept => {
-                return Err(Refusal::argument(field.name, "cannot be changed"));
+            Some(given) if is_new => *stored = given,
+            Some(given) if given != *stored => {
+                return Err(RequestError::argument(field.name, "cannot be changed"));
             }
             _ => {}
         }
-        if kept.is_empty() {
-            return Err(Refusal::argument(field.name, "this field is required"));
+        if stored.is_empty() {
+            return Err(RequestError::argument(field.name, "this field is required"));
         }
     }
     if let Some(statements) = request.statements(&STATEMENTS)? {
         role.statements = statements;
     }
-    if let Some(policy) = OwnPolicy::of(request)? {
+    if let Some(policy) = RolePasswordPolicy::from_request(request)? {
         role.password_policy = policy;
     }
     if let Some(period) = request.duration(&PERIOD)? {
@@ -225,18 +229,18 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     }
     if role.period_s < STATIC_ROLE_PERIOD_SECONDS_MIN {
         let problem = format!("must be at least {STATIC_ROLE_PERIOD_SECONDS_MIN} seconds");
-        return Err(Refusal::argument(PERIOD.name, problem));
+        return Err(RequestError::argument(PERIOD.name, problem));
     }
     let mut reply = Reply::default();
     match is_new {
         true => reply = change_password(request, name, role)?,
         false => request.put(name, &role)?,
     }
-    reply.warnings.extend(OwnPolicy::warning(request)?);
+    reply.warnings.extend(RolePasswordPolicy::warning(request)?);
     Ok(reply)
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let (role, now) = (request.get::<StaticRole>(name)?, request.context.now);
     let change = role.and_then(|role| role.change);
@@ -249,42 +253,42 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 /// Returns a static role's password and the time until its next rotation.
-pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, READ_FIELDS)?;
     let name = request.segment("name");
     let role = request.get::<StaticRole>(name)?.ok_or_else(unknown)?;
-    Connection::of(request, &role.connection)?.check_role(name)?;
+    Connection::load(request, &role.connection)?.check_role(name)?;
     if role.password.is_empty() {
         return Err(pending());
     }
-    let left = role.next_change().remaining(request.context.now);
-    let shown = json!({
+    let left = role.next_rotation().remaining(request.context.now);
+    let data = json!({
         USERNAME.name: role.username,
         "password": role.password,
         PERIOD.name: role.period_s,
         "ttl": left.as_seconds(),
         "last_vault_rotation": time(UnixMillis::new(role.changed_ms)),
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
 /// Rotates a static role's password immediately.
-pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let role = request.get::<StaticRole>(name)?.ok_or_else(unknown)?;
     change_password(request, name, role)
 }
 
-fn unknown() -> Refusal {
-    Refusal::invalid("unknown static role")
+fn unknown() -> RequestError {
+    RequestError::invalid("unknown static role")
 }
 
 fn change_password(
     request: &mut Request<'_>,
     name: &str,
     mut role: StaticRole,
-) -> Result<Reply, Refusal> {
-    let connection = Connection::of(request, &role.connection)?;
+) -> Result<Reply, RequestError> {
+    let connection = Connection::load(request, &role.connection)?;
     connection.check_role(name)?;
     check_server(request, &connection.server(request, &role.connection))?;
     let rotation = role.begin(&request.scope, name, &connection, request.random)?;

@@ -1,7 +1,7 @@
 //! Fields of Vault's database engine that Tenure does not implement and must not ignore. Clients such as Terraform
 //! send every field, so the default values are accepted.
 
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
 use crate::{
     fields::{Field, FieldKind},
@@ -52,7 +52,7 @@ pub(super) const READ_SNAPSHOT: Field = Field::new(
 
 /// Rejects the first unsupported field among `fields` that has a value other than its default. A field is unsupported
 /// if its help says so, and the help is also the reason.
-pub(super) fn reject(request: &Request<'_>, fields: &[Field]) -> Result<(), Refusal> {
+pub(super) fn reject(request: &Request<'_>, fields: &[Field]) -> Result<(), RequestError> {
     for field in fields {
         let Some(reason) = field.help.strip_prefix("Not supported: ") else {
             continue;
@@ -64,7 +64,7 @@ pub(super) fn reject(request: &Request<'_>, fields: &[Field]) -> Result<(), Refu
         };
         if is_set {
             let reason = format!("not supported: {}", reason.trim_end_matches('.'));
-            return Err(Refusal::argument(field.name, reason));
+            return Err(RequestError::argument(field.name, reason));
         }
     }
     Ok(())

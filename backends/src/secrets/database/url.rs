@@ -1,13 +1,13 @@
 //! Inspects a `connection_url` without connecting: its password, its user and its target database.
 
 /// Returns the URL with any literal password redacted.
-pub(super) fn shown(url: &str) -> String {
+pub(super) fn redact(url: &str) -> String {
     const HIDDEN: &str = "***";
-    const PLACE: &str = "{{password}}";
+    const PLACEHOLDER: &str = "{{password}}";
     let Some((scheme, rest)) = url.split_once("://") else {
         // The key-value format allows spaces around `=`.
         let text: String = url.split_whitespace().collect();
-        let text = text.replace(&format!("password={PLACE}"), "");
+        let text = text.replace(&format!("password={PLACEHOLDER}"), "");
         return match text.contains("password=") {
             true => HIDDEN.to_owned(),
             false => url.to_owned(),
@@ -16,25 +16,32 @@ pub(super) fn shown(url: &str) -> String {
     // A parameter name may be percent-encoded.
     let is_secret = |part: &str| {
         let (name, value) = part.split_once('=').unwrap_or_default();
-        (name == "password" || name.contains('%')) && value != PLACE
+        (name == "password" || name.contains('%')) && value != PLACEHOLDER
     };
     let query = rest.split_once('?').map_or("", |(_, query)| query);
     if query.split('&').any(is_secret) {
         return HIDDEN.to_owned();
     }
     match rest.rsplit_once('@') {
-        Some((user, _)) if user.split_once(':').is_some_and(|(_, own)| own == PLACE) => {
+        Some((user, _))
+            if user
+                .split_once(':')
+                .is_some_and(|(_, password)| password == PLACEHOLDER) =>
+        {
             url.to_owned()
         }
-        Some((_, place)) => format!("{scheme}://{HIDDEN}@{place}"),
+        Some((_, address)) => format!("{scheme}://{HIDDEN}@{address}"),
         None => url.to_owned(),
     }
 }
 
 /// Returns whether the URL contains a literal user or password instead of only placeholders.
-pub(super) fn names_user(url: &str) -> bool {
-    let places = ["{{username}}", "{{password}}"];
-    if places.iter().all(|place| url.contains(place)) {
+pub(super) fn has_literal_credentials(url: &str) -> bool {
+    let placeholders = ["{{username}}", "{{password}}"];
+    if placeholders
+        .iter()
+        .all(|placeholder| url.contains(placeholder))
+    {
         return false;
     }
     let Some((_, rest)) = url.split_once("://") else {
@@ -47,14 +54,14 @@ pub(super) fn names_user(url: &str) -> bool {
     let query = rest.split_once('?').map_or("", |(_, query)| query);
     let names = query.split('&').filter_map(|part| part.split_once('='));
     // A parameter name may be percent-encoded.
-    let is_own = |name: &str| ["user", "password"].contains(&name) || name.contains('%');
-    rest.contains('@') || names.map(|(name, _)| name).any(is_own)
+    let is_credential = |name: &str| ["user", "password"].contains(&name) || name.contains('%');
+    rest.contains('@') || names.map(|(name, _)| name).any(is_credential)
 }
 
 /// Returns the parts of the URL that identify the database, without credentials and TLS or
 /// connection options.
-pub(super) fn place(url: &str) -> String {
-    const ELSE: [&str; 6] = [
+pub(super) fn database_target(url: &str) -> String {
+    const IGNORED: [&str; 6] = [
         "user=",
         "password=",
         "sslmode=",
@@ -62,17 +69,17 @@ pub(super) fn place(url: &str) -> String {
         "connect_timeout=",
         "target_session_attrs=",
     ];
-    let is_place = |part: &&str| !ELSE.iter().any(|name| part.starts_with(name));
+    let is_target = |part: &&str| !IGNORED.iter().any(|name| part.starts_with(name));
     let Some((_, rest)) = url.split_once("://") else {
         return url
             .split_whitespace()
-            .filter(is_place)
+            .filter(is_target)
             .collect::<Vec<_>>()
             .join(" ");
     };
     let rest = rest.split_once('@').map_or(rest, |(_, rest)| rest);
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let query = query.split('&').filter(is_place).collect::<Vec<_>>();
+    let query = query.split('&').filter(is_target).collect::<Vec<_>>();
     [path, &query.join("&")].join("?")
 }
 
@@ -81,8 +88,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_password_is_shown() {
-        for (url, wanted) in [
+    fn passwords_are_redacted() {
+        for (url, expected) in [
             (
                 "postgresql://{{username}}:{{password}}@h/d",
                 "postgresql://{{username}}:{{password}}@h/d",
@@ -102,13 +109,13 @@ mod tests {
             ),
             ("postgresql://h/d", "postgresql://h/d"),
         ] {
-            assert_eq!(shown(url), wanted);
+            assert_eq!(redact(url), expected);
         }
     }
 
     #[test]
-    fn an_address_may_have_a_user_of_its_own() {
-        for (url, wanted) in [
+    fn literal_credentials_are_detected() {
+        for (url, expected) in [
             ("postgresql://{{username}}:{{password}}@h/d", false),
             ("postgresql://h/d?sslmode=disable", false),
             ("host=h user={{username}} password={{password}}", false),
@@ -119,12 +126,12 @@ mod tests {
             ("host=h user=u", true),
             ("host=h password = p", true),
         ] {
-            assert_eq!(names_user(url), wanted, "{url}");
+            assert_eq!(has_literal_credentials(url), expected, "{url}");
         }
     }
 
     #[test]
-    fn an_address_leads_elsewhere_with_its_host_port_or_name() {
+    fn target_depends_on_host_port_and_database() {
         let url = "postgresql://{{username}}:{{password}}@h:5432/d?sslmode=disable";
         for (other, is_same) in [
             ("postgres://u:p@h:5432/d", true),
@@ -136,10 +143,20 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(place(url) == place(other), is_same, "{other}");
+            assert_eq!(
+                database_target(url) == database_target(other),
+                is_same,
+                "{other}"
+            );
         }
         let text = "host=h user=u password=p dbname=d";
-        assert_eq!(place(text), place("host=h dbname=d sslmode=disable"));
-        assert_ne!(place(text), place("host=h user=u password=p dbname=e"));
+        assert_eq!(
+            database_target(text),
+            database_target("host=h dbname=d sslmode=disable")
+        );
+        assert_ne!(
+            database_target(text),
+            database_target("host=h user=u password=p dbname=e")
+        );
     }
 }

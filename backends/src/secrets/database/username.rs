@@ -1,6 +1,6 @@
 //! Generates unique database user names from a Go template, as Vault does.
 
-use tenure_core::{random::Random, refusal::Refusal, types::UnixMillis};
+use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis};
 
 use crate::{limits::DATABASE_USER_BYTES_MAX, name_template};
 
@@ -9,7 +9,7 @@ use crate::{limits::DATABASE_USER_BYTES_MAX, name_template};
 pub(super) const DEFAULT: &str = r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63 }}"#;
 
 /// The inputs of a username template.
-pub(super) struct About<'a> {
+pub(super) struct UsernameParams<'a> {
     /// Display name of the caller's token.
     pub display_name: &'a str,
     /// The role's name.
@@ -22,10 +22,10 @@ pub(super) struct About<'a> {
 pub(super) fn check(
     field: &str,
     template: &str,
-    about: &About<'_>,
+    params: &UsernameParams<'_>,
     random: &mut dyn Random,
-) -> Result<(), Refusal> {
-    name_template::check(field, || render(template, about, random))
+) -> Result<(), RequestError> {
+    name_template::check(field, || render(template, params, random))
 }
 
 /// Generates a user name.
@@ -34,22 +34,22 @@ pub(super) fn check(
 /// Returns a message if the template fails or produces an invalid name.
 pub(super) fn render(
     template: &str,
-    about: &About<'_>,
+    params: &UsernameParams<'_>,
     random: &mut dyn Random,
 ) -> Result<String, String> {
     let entries = [
-        ("DisplayName", about.display_name),
-        ("RoleName", about.role),
+        ("DisplayName", params.display_name),
+        ("RoleName", params.role),
     ];
-    let name = name_template::render(template, entries, about.now, random)?;
+    let name = name_template::render(template, entries, params.now, random)?;
     check_name(&name)?;
     Ok(name)
 }
 
 /// Rejects a name that is not safe to substitute into SQL statements.
 pub(super) fn check_name(name: &str) -> Result<(), String> {
-    let is_odd = |c: char| c.is_control() || "'\"\\;$".contains(c);
-    if name.is_empty() || name.len() > DATABASE_USER_BYTES_MAX || name.contains(is_odd) {
+    let is_unsafe = |c: char| c.is_control() || "'\"\\;$".contains(c);
+    if name.is_empty() || name.len() > DATABASE_USER_BYTES_MAX || name.contains(is_unsafe) {
         return Err(format!(
             "a name must be 1 to {DATABASE_USER_BYTES_MAX} bytes, without control \
              characters or any of ' \" \\ ; $"
@@ -65,21 +65,21 @@ mod tests {
     use super::*;
 
     fn name(template: &str) -> Result<String, String> {
-        let about = About {
+        let params = UsernameParams {
             display_name: "token-orders-service",
             role: "readonly",
             now: UnixMillis::new(1_700_000_000_123),
         };
-        render(template, &about, &mut TestRandom::new(1))
+        render(template, &params, &mut TestRandom::new(1))
     }
 
     #[test]
-    fn names_are_made_as_vault_makes_them() {
+    fn templates_render_as_in_vault() {
         let default = name(DEFAULT).unwrap();
         let parts: Vec<_> = default.split('-').collect();
         assert_eq!(parts[..4], ["v", "token", "or", "readonly"], "{default}");
         assert_eq!((parts[4].len(), parts[5]), (20, "1700000000"), "{default}");
-        for (template, wanted) in [
+        for (template, expected) in [
             ("{{.RoleName | uppercase}}", "READONLY"),
             (
                 "{{.DisplayName | replace \"-\" \"_\" | truncate 12}}",
@@ -94,10 +94,10 @@ mod tests {
             ("{{if glob \"read*\" .RoleName}}r{{end}}", "r"),
         ] {
             let name = name(template).unwrap();
-            assert!(name.starts_with(wanted), "{template}: {name}");
+            assert!(name.starts_with(expected), "{template}: {name}");
         }
-        let drawn = name("{{random 10}}-{{random 10}}").unwrap();
-        let (one, other) = drawn.split_once('-').unwrap();
+        let generated = name("{{random 10}}-{{random 10}}").unwrap();
+        let (one, other) = generated.split_once('-').unwrap();
         assert!(one.len() == 10 && one != other);
         let one = name("{{uuid}}").unwrap();
         let lengths: Vec<_> = one.split('-').map(str::len).collect();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_takes_little_time_and_memory() {
+    fn template_time_and_memory_are_limited() {
         let replaced = r#" | replace "a" "aaaaaaaaaa""#.repeat(12);
         let doubled = "{{$x = print $x $x}}".repeat(60);
         let tens = "{{range 10}}".repeat(7) + &"{{end}}".repeat(7);
@@ -120,12 +120,12 @@ mod tests {
         ] {
             assert!(name(&template).is_err(), "{template}");
         }
-        let usual = r#"{{printf "%s-%d" .RoleName 7 | print "v-" | truncate 63}}"#;
-        assert_eq!(name(usual).unwrap(), "v-readonly-7");
+        let typical = r#"{{printf "%s-%d" .RoleName 7 | print "v-" | truncate 63}}"#;
+        assert_eq!(name(typical).unwrap(), "v-readonly-7");
     }
 
     #[test]
-    fn what_makes_no_name_is_refused() {
+    fn invalid_templates_and_names_are_rejected() {
         for template in [
             "",
             "{{.RoleName",

@@ -10,8 +10,8 @@ mod tests;
 
 use tenure_core::{
     barrier::{NameChain, NameHash},
-    names::Place,
-    refusal::Refusal,
+    names::NamePath,
+    request_error::RequestError,
 };
 
 pub use v1::V1;
@@ -24,16 +24,16 @@ use crate::{
 };
 
 /// Returns the location of the request's path in the mount's name index.
-fn place<'a>(scope: &Scope<'a>) -> Place<'a> {
+fn secret_path<'a>(scope: &Scope<'a>) -> NamePath<'a> {
     let barrier = scope.context.view.barrier();
-    Place::new(barrier, scope.mount.id, scope.segments("path"))
+    NamePath::new(barrier, scope.mount.id, scope.segments("path"))
 }
 
 /// Lists one page of the names under a prefix.
-fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let after = request.page.start(NameHash::from_slice)?;
-    let folder = place(request);
-    let page = folder.list(request.context.view, after.as_ref(), request.page.limit)?;
+    let prefix = secret_path(request);
+    let page = prefix.list(request.context.view, after.as_ref(), request.page.limit)?;
     if page.names.is_empty() && after.is_none() {
         return Err(NOT_FOUND);
     }
@@ -47,11 +47,11 @@ fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 /// Lists one page of the paths under a prefix, recursively. An empty result is not an error.
-fn scan(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn scan(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let after = request.page.start(NameChain::from_slice)?;
-    let folder = place(request);
+    let prefix = secret_path(request);
     let (view, limit) = (request.context.view, request.page.limit);
-    let page = folder.walk(view, &after.unwrap_or_default(), limit)?;
+    let page = prefix.walk(view, &after.unwrap_or_default(), limit)?;
     Ok(Reply {
         keys: page.paths,
         next_page: hex::encode(page.next.as_bytes()),

@@ -2,14 +2,14 @@
 //! were written, and earlier values are not kept.
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{SecretRecord, Secrets},
     types::{Secret, Ttl},
 };
 
-use super::{list, place, scan};
+use super::{list, scan, secret_path};
 use crate::{
-    backend::{Backend, Endpoint, Kind, Reply, Verb},
+    backend::{Backend, Endpoint, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     json,
     refusals::{NOT_FOUND, UNSUPPORTED},
@@ -19,7 +19,7 @@ use crate::{
 /// kv version 1.
 pub static V1: Backend = Backend {
     name: "kv",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: Some(1),
     built_in: false,
     help: "Stores secrets, one value per path. A write replaces the whole value. A secret's \
@@ -62,47 +62,50 @@ const SECRET: Field = Field::others("Fields of the secret. At least one is requi
 /// Not declared on the endpoint, because a `ttl` that is not a duration is an ordinary field.
 const TTL: Field = Field::new("ttl", FieldKind::Duration, "");
 
-fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let context = request.context;
-    let row = context.view.get::<Secrets>(&place(request).key())?;
+    let row = context.view.get::<Secrets>(&secret_path(request).key())?;
     let data = row.ok_or(NOT_FOUND)?.value.data.expose().clone();
-    let default_ttl = request.mount.bounds(context.ttl).default_ttl();
+    let default_ttl = request.mount.effective_ttls(context.ttl).default_ttl();
     Ok(Reply {
-        lease_duration: Some(advice(&data).unwrap_or(default_ttl)),
+        lease_duration: Some(refresh_hint(&data).unwrap_or(default_ttl)),
         data: data.into(),
         ..Reply::default()
     })
 }
 
 /// Returns the refresh interval in the secret's `ttl` or `lease` field.
-fn advice(data: &[u8]) -> Option<Ttl> {
+fn refresh_hint(data: &[u8]) -> Option<Ttl> {
     let fields = json::inner_object(std::str::from_utf8(data).ok()?)?;
     let ttl = fields.get("ttl").or_else(|| fields.get("lease"))?;
     TTL.duration(ttl).ok()
 }
 
-fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
-    let row = scope.context.view.get::<Secrets>(&place(scope).key())?;
+fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
+    let row = scope
+        .context
+        .view
+        .get::<Secrets>(&secret_path(scope).key())?;
     Ok(row.is_some())
 }
 
-fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let (context, place) = (request.context, place(request));
+fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let (context, path) = (request.context, secret_path(request));
     let record = SecretRecord {
         data: Secret::new(request.body().to_vec()),
         written: context.now,
     };
-    place.add(context.view, &mut request.txn, request.random)?;
+    path.add(context.view, &mut request.txn, request.random)?;
     let barrier = context.view.barrier();
-    (request.txn).insert::<Secrets>(barrier, &place.key(), &record, request.random)?;
+    (request.txn).insert::<Secrets>(barrier, &path.key(), &record, request.random)?;
     Ok(Reply::default())
 }
 
-fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if exists(request)? {
-        let place = place(request);
-        request.txn.delete::<Secrets>(&place.key());
-        place.remove(request.context.view, &mut request.txn, request.random)?;
+        let path = secret_path(request);
+        request.txn.delete::<Secrets>(&path.key());
+        path.remove(request.context.view, &mut request.txn, request.random)?;
     }
     Ok(Reply::default())
 }

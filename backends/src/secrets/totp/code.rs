@@ -3,7 +3,7 @@
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use serde_json::json;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     types::Ttl,
 };
@@ -22,12 +22,12 @@ const CODE: Field = Field::new("code", FieldKind::Text, "Code to validate.")
 
 pub(super) const FIELDS: [Field; 1] = [CODE];
 
-fn known(request: &Request<'_>) -> Result<Key, Refusal> {
-    key::find(request)?.ok_or_else(|| Refusal::invalid("unknown key"))
+fn require_key(request: &Request<'_>) -> Result<Key, RequestError> {
+    key::find(request)?.ok_or_else(|| RequestError::invalid("unknown key"))
 }
 
 /// Returns the code for a time step, counted from the Unix epoch.
-pub(super) fn code(key: &Key, period: u64) -> Result<String, Refusal> {
+pub(super) fn code(key: &Key, period: u64) -> Result<String, RequestError> {
     let malformed = || ReadError::Malformed {
         table: BackendRows::NAME,
     };
@@ -47,46 +47,47 @@ pub(super) fn code(key: &Key, period: u64) -> Result<String, Refusal> {
     Ok(format!("{:0digits$}", number % 10_u64.pow(key.digits)))
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let (key, now) = (known(request)?, request.context.now.as_seconds());
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let (key, now) = (require_key(request)?, request.context.now.as_seconds());
     let period = now / key.period_s.max(1);
-    let given = json!({
+    let data = json!({
         "code": code(&key, period)?,
         "generated": now,
         "expire_time": (period + 1).saturating_mul(key.period_s),
         "period": go_duration(Ttl::from_seconds(key.period_s).ok()),
     });
-    Ok(Reply::json(given.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn check(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut key = known(request)?;
-    let given = request.secret(&CODE)?;
-    let given = given.filter(|code| code.expose().len() == key.digits as usize);
-    let given = given
-        .ok_or_else(|| Refusal::argument(CODE.name, "invalid number of digits for the code"))?;
+pub(super) fn check(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut key = require_key(request)?;
+    let submitted = request.secret(&CODE)?;
+    let submitted = submitted.filter(|code| code.expose().len() == key.digits as usize);
+    let submitted = submitted.ok_or_else(|| {
+        RequestError::argument(CODE.name, "invalid number of digits for the code")
+    })?;
     let now = request.context.now.as_seconds() / key.period_s.max(1);
     let first = now.saturating_sub(key.skew);
     // Two time steps may have the same code.
-    let mut fitting = Vec::new();
+    let mut matching = Vec::new();
     for period in first..=now.saturating_add(key.skew) {
         let code = code(&key, period)?;
-        if verify_slices_are_equal(code.as_bytes(), given.expose().as_bytes()).is_ok() {
-            fitting.push(period);
+        if verify_slices_are_equal(code.as_bytes(), submitted.expose().as_bytes()).is_ok() {
+            matching.push(period);
         }
     }
-    if fitting.iter().any(|period| key.used.contains(period)) {
-        return Err(Refusal::invalid(
+    if matching.iter().any(|period| key.used.contains(period)) {
+        return Err(RequestError::invalid(
             "code already used; wait until the next time period",
         ));
     }
-    let is_valid = !fitting.is_empty();
+    let is_valid = !matching.is_empty();
     if is_valid {
         // The use is committed before the response, so a concurrent request on any node is
         // rejected.
         let oldest = now.saturating_sub(SKEW_MAX);
         key.used.retain(|period| *period >= oldest);
-        key.used.extend(fitting);
+        key.used.extend(matching);
         request.put(request.segment("name"), &key)?;
     }
     Ok(Reply::json(json!({ "valid": is_valid }).to_string()))

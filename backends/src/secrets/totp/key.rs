@@ -5,16 +5,16 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use data_encoding::BASE32_NOPAD;
 use serde_json::json;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     types::{Secret, Ttl},
 };
 use zeroize::Zeroizing;
 
-use super::{picture, url};
+use super::{qr, url};
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
-    limits::{TOTP_KEY_BYTES_MAX, TOTP_NAME_BYTES_MAX, TOTP_PICTURE_PIXELS_MAX},
+    limits::{TOTP_KEY_BYTES_MAX, TOTP_NAME_BYTES_MAX, TOTP_QR_PIXELS_MAX},
     records::Record,
     refusals::NOT_FOUND,
     request::{Request, Scope},
@@ -38,12 +38,7 @@ const KEY_SIZE: Field = Field::new(
     FieldKind::Number,
     "Size of a generated key, in bytes. Defaults to 20.",
 );
-const KEY: Field = Field::new(
-    "key",
-    FieldKind::Text,
-    "Base32-encoded key to import.",
-)
-.secret();
+const KEY: Field = Field::new("key", FieldKind::Text, "Base32-encoded key to import.").secret();
 const URL: Field = Field::new(
     "url",
     FieldKind::Text,
@@ -153,14 +148,14 @@ impl Key {
 
     /// Returns whether both keys produce the same codes. The digit count is ignored, because an
     /// 8-digit code ends in the 6-digit one.
-    fn has_codes_of(&self, other: &Self) -> bool {
+    fn has_same_codes(&self, other: &Self) -> bool {
         self.period_s == other.period_s
             && self.algorithm == other.algorithm
             && verify_slices_are_equal(self.secret.expose(), other.secret.expose()).is_ok()
     }
 
     /// Validates the key's settings.
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), RequestError> {
         let (field, problem) = match self {
             _ if self.digits != 6 && self.digits != 8 => (DIGITS, "must be 6 or 8"),
             _ if self.hash().is_none() => (ALGORITHM, "must be SHA1, SHA256 or SHA512"),
@@ -172,39 +167,39 @@ impl Key {
             _ if self.account.len() > TOTP_NAME_BYTES_MAX => (ACCOUNT_NAME, "is too long"),
             _ => return Ok(()),
         };
-        Err(Refusal::argument(field.name, problem))
+        Err(RequestError::argument(field.name, problem))
     }
 }
 
-pub(super) fn find(scope: &Scope<'_>) -> Result<Option<Key>, Refusal> {
+pub(super) fn find(scope: &Scope<'_>) -> Result<Option<Key>, RequestError> {
     scope.get(scope.segment("name"))
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Key>()
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     request.delete::<Key>(name);
     Ok(Reply::default())
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let key = find(request)?.ok_or(NOT_FOUND)?;
-    let shown = json!({
+    let data = json!({
         "issuer": key.issuer,
         "account_name": key.account,
         "period": key.period_s,
         "algorithm": key.algorithm,
         "digits": key.digits,
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let text = |field| Ok::<_, Refusal>(request.text(field)?.unwrap_or_default());
-    let number = |field, default| Ok::<_, Refusal>(request.number(field)?.unwrap_or(default));
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let text = |field| Ok::<_, RequestError>(request.text(field)?.unwrap_or_default());
+    let number = |field, default| Ok::<_, RequestError>(request.number(field)?.unwrap_or(default));
     let algorithm = Some(text(&ALGORITHM)?).filter(|name| !name.is_empty());
     let mut key = Key {
         secret: SecretBytes::default(),
@@ -216,27 +211,27 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         skew: number(&SKEW, 1)?,
         used: Vec::new(),
     };
-    let given = |field| {
-        Ok::<_, Refusal>(
+    let secret_field = |field| {
+        Ok::<_, RequestError>(
             request
                 .secret(field)?
                 .filter(|text| !text.expose().is_empty()),
         )
     };
-    let (secret, link) = (given(&KEY)?, given(&URL)?);
-    let is_made_here = request.boolean(&GENERATE)?.unwrap_or(false);
-    let reply = match is_made_here {
+    let (secret, link) = (secret_field(&KEY)?, secret_field(&URL)?);
+    let should_generate = request.boolean(&GENERATE)?.unwrap_or(false);
+    let reply = match should_generate {
         true if secret.is_some() || link.is_some() => {
             let field = if secret.is_some() { KEY } else { URL };
             let problem = "must not be set when generate is true";
-            return Err(Refusal::argument(field.name, problem));
+            return Err(RequestError::argument(field.name, problem));
         }
-        true => make(request, &mut key)?,
+        true => generate(request, &mut key)?,
         false => {
             let secret = match &link {
                 Some(link) => Some(
                     url::read(link, &mut key)
-                        .map_err(|problem| Refusal::argument(URL.name, problem))?,
+                        .map_err(|problem| RequestError::argument(URL.name, problem))?,
                 ),
                 None => secret,
             };
@@ -247,16 +242,16 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         }
     };
     // Rewriting the same key must not make used codes valid again.
-    let before = find(request)?.filter(|before| before.has_codes_of(&key));
+    let before = find(request)?.filter(|before| before.has_same_codes(&key));
     key.used = before.map_or_else(Vec::new, |before| before.used);
     request.put(request.segment("name"), &key)?;
     Ok(reply)
 }
 
 /// Decodes an imported base32 key, ignoring whitespace, padding and case.
-fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, Refusal> {
-    let wrong = |problem| Refusal::argument(field.name, problem);
-    let secret = secret.ok_or_else(|| wrong("a key is required unless generate is true"))?;
+fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, RequestError> {
+    let invalid = |problem| RequestError::argument(field.name, problem);
+    let secret = secret.ok_or_else(|| invalid("a key is required unless generate is true"))?;
     let is_part = |letter: &char| !letter.is_whitespace() && *letter != '=';
     let text = secret.expose().chars().filter(is_part);
     let text = Zeroizing::new(text.collect::<String>().to_uppercase());
@@ -270,16 +265,18 @@ fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, 
     let bytes = bytes.map(SecretBytes::new);
     match bytes {
         Some(bytes) if (1..=TOTP_KEY_BYTES_MAX).contains(&bytes.expose().len()) => Ok(bytes),
-        _ => Err(wrong("the key is not valid base32, or has an invalid length")),
+        _ => Err(invalid(
+            "the key is not valid base32, or has an invalid length",
+        )),
     }
 }
 
 /// Generates the secret, and returns its URL and QR code if `exported` is true.
-fn make(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, Refusal> {
+fn generate(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, RequestError> {
     for (field, text) in [(ISSUER, &key.issuer), (ACCOUNT_NAME, &key.account)] {
         if text.is_empty() {
             let problem = "is required when generate is true";
-            return Err(Refusal::argument(field.name, problem));
+            return Err(RequestError::argument(field.name, problem));
         }
     }
     key.check()?;
@@ -287,14 +284,15 @@ fn make(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, Refusal> {
     let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     if !(1..=TOTP_KEY_BYTES_MAX).contains(&bytes) {
         let problem = format!("must be 1 to {TOTP_KEY_BYTES_MAX} bytes");
-        return Err(Refusal::argument(KEY_SIZE.name, problem));
+        return Err(RequestError::argument(KEY_SIZE.name, problem));
     }
     let pixels = request.number(&QR_SIZE)?.unwrap_or(200);
     let pixels = u32::try_from(pixels)
         .ok()
-        .filter(|pixels| *pixels <= TOTP_PICTURE_PIXELS_MAX);
-    let wrong_size = |problem: String| Refusal::argument(QR_SIZE.name, problem);
-    let pixels = pixels.ok_or_else(|| wrong_size(format!("must be at most {TOTP_PICTURE_PIXELS_MAX}")))?;
+        .filter(|pixels| *pixels <= TOTP_QR_PIXELS_MAX);
+    let invalid_size = |problem: String| RequestError::argument(QR_SIZE.name, problem);
+    let pixels =
+        pixels.ok_or_else(|| invalid_size(format!("must be at most {TOTP_QR_PIXELS_MAX}")))?;
     let mut secret = vec![0; bytes];
     request.random.fill(&mut secret);
     key.secret = SecretBytes::new(secret);
@@ -302,10 +300,10 @@ fn make(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, Refusal> {
         return Ok(Reply::default());
     }
     let link = url::write(key);
-    let mut shown = json!({ "url": *link });
+    let mut data = json!({ "url": *link });
     if pixels > 0 {
-        let picture = picture::draw(&link, pixels).map_err(wrong_size)?;
-        shown["barcode"] = STANDARD.encode(&*picture).into();
+        let qr_code = qr::render_png(&link, pixels).map_err(invalid_size)?;
+        data["barcode"] = STANDARD.encode(&*qr_code).into();
     }
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }

@@ -3,33 +3,28 @@
 
 mod code;
 mod key;
-mod picture;
+mod qr;
 mod url;
 
 #[cfg(test)]
 mod tests;
 
 use crate::{
-    backend::{Backend, Endpoint, Kind, Verb},
+    backend::{Backend, Endpoint, MountKind, Verb},
     refusals::NO_SUCH_PATH,
 };
 
 /// The engine.
 pub static BACKEND: Backend = Backend {
     name: "totp",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: None,
     built_in: false,
     help: "Generates time-based one-time passwords (TOTP) for accounts at other services. It \
          can also act as a provider, by generating keys for authenticator apps and \
          validating their codes. Each code is accepted only once.",
     endpoints: &[
-        Endpoint::new(
-            Verb::List,
-            "keys",
-            key::list,
-            "List all keys.",
-        ),
+        Endpoint::new(Verb::List, "keys", key::list, "List all keys."),
         Endpoint::new(
             Verb::Read,
             "keys/{name}",

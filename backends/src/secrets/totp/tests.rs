@@ -8,28 +8,28 @@ use crate::{secret_bytes::SecretBytes, testing::*};
 /// The key from the RFC 6238 test vectors, in base32.
 const KEY: &str = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
 
-fn world(seed: u64) -> TestCluster {
-    let mut world = TestCluster::new(seed);
-    world.mount("t", &BACKEND);
-    world
+fn cluster(seed: u64) -> TestCluster {
+    let mut cluster = TestCluster::new(seed);
+    cluster.mount("t", &BACKEND);
+    cluster
 }
 
-fn code(world: &mut TestCluster, name: &str) -> String {
-    let given = world.read(&format!("t/code/{name}")).unwrap();
-    given["code"].as_str().unwrap().to_owned()
+fn code(cluster: &mut TestCluster, name: &str) -> String {
+    let response = cluster.read(&format!("t/code/{name}")).unwrap();
+    response["code"].as_str().unwrap().to_owned()
 }
 
 /// Validates a code, and returns the result or the error as a string.
-fn check(world: &mut TestCluster, name: &str, code: &str) -> String {
-    match world.write(&format!("t/code/{name}"), json!({"code": code})) {
-        Ok(answer) => answer["valid"].to_string(),
-        Err(refusal) => refusal.to_string(),
+fn check(cluster: &mut TestCluster, name: &str, code: &str) -> String {
+    match cluster.write(&format!("t/code/{name}"), json!({"code": code})) {
+        Ok(response) => response["valid"].to_string(),
+        Err(error) => error.to_string(),
     }
 }
 
 /// Uses the test vectors in RFC 6238, appendix B.
 #[test]
-fn codes_are_those_of_the_standard() {
+fn codes_match_rfc_6238_vectors() {
     for (algorithm, bytes, codes) in [
         (
             "SHA1",
@@ -81,16 +81,16 @@ fn codes_are_those_of_the_standard() {
 
 /// Covers "totp" in `docs/semantics.md`.
 #[test]
-fn a_code_counts_once() {
-    let mut world = world(1);
+fn code_is_accepted_only_once() {
+    let mut world = cluster(1);
     world
         .write("t/keys/k", json!({"key": KEY, "digits": 8}))
         .unwrap();
     world.now = UnixMillis::new(59_000);
     assert_eq!(code(&mut world, "k"), "94287082");
-    let given = world.read("t/code/k").unwrap();
+    let response = world.read("t/code/k").unwrap();
     assert_eq!(
-        (&given["expire_time"], &given["period"]),
+        (&response["expire_time"], &response["period"]),
         (&json!(60), &json!("30s"))
     );
     assert_eq!(check(&mut world, "k", "00000000"), "false");
@@ -104,32 +104,32 @@ fn a_code_counts_once() {
         .unwrap();
     assert_eq!(check(&mut world, "k", "94287082"), used);
     // A code is within the skew for only one more period.
-    world.pass(30);
+    world.advance_seconds(30);
     assert_eq!(check(&mut world, "k", "94287082"), used);
     let next = code(&mut world, "k");
-    world.pass(30);
+    world.advance_seconds(30);
     assert_eq!(check(&mut world, "k", "94287082"), "false");
     assert_eq!(check(&mut world, "k", &next), "true");
     // A code from the next period is accepted too, since a phone's clock may be ahead.
-    world.pass(60);
+    world.advance_seconds(60);
     let ahead = code(&mut world, "k");
     world.now = UnixMillis::new(world.now.get() - 30_000);
     assert_eq!(check(&mut world, "k", &ahead), "true");
-    for wrong in ["", "123456", "1234567890"] {
-        let told = check(&mut world, "k", wrong);
-        assert!(told.starts_with("code: "), "{told}");
+    for invalid in ["", "123456", "1234567890"] {
+        let message = check(&mut world, "k", invalid);
+        assert!(message.starts_with("code: "), "{message}");
     }
-    for asked in [
+    for result in [
         world.read("t/code/none"),
         world.write("t/code/none", json!({"code": "000000"})),
     ] {
-        assert_eq!(reason(asked), "INVALID_ARGUMENT");
+        assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
     world
         .write("t/keys/exact", json!({"key": KEY, "skew": 0}))
         .unwrap();
     let old = code(&mut world, "exact");
-    world.pass(30);
+    world.advance_seconds(30);
     assert_eq!(check(&mut world, "exact", &old), "false");
     // Rewriting the key with a larger skew or fewer digits does not make a used code valid again.
     let write = |world: &mut TestCluster, skew: u64, digits: u64| {
@@ -139,7 +139,7 @@ fn a_code_counts_once() {
     write(&mut world, 0, 8);
     let first = code(&mut world, "exact");
     assert_eq!(check(&mut world, "exact", &first), "true");
-    world.pass(30);
+    world.advance_seconds(30);
     let second = code(&mut world, "exact");
     assert_eq!(check(&mut world, "exact", &second), "true");
     write(&mut world, 1, 8);
@@ -150,8 +150,8 @@ fn a_code_counts_once() {
 
 /// A generated key that is imported from its URL produces the same codes.
 #[test]
-fn keys_are_made_for_apps() {
-    let mut world = world(2);
+fn keys_are_generated_with_url_and_qr_code() {
+    let mut world = cluster(2);
     for (options, code_length) in [
         (json!({}), 6),
         (
@@ -159,33 +159,38 @@ fn keys_are_made_for_apps() {
             8,
         ),
     ] {
-        let mut wish =
+        let mut request =
             json!({"generate": true, "issuer": "Shop & Co", "account_name": "ann:x@example.com"});
         for (name, value) in options.as_object().unwrap() {
-            wish[name] = value.clone();
+            request[name] = value.clone();
         }
-        let made = world.write("t/keys/own", wish).unwrap();
-        let link = made["url"].as_str().unwrap();
+        let generated = world.write("t/keys/own", request).unwrap();
+        let link = generated["url"].as_str().unwrap();
         assert!(
             link.starts_with("otpauth://totp/Shop%20%26%20Co:ann%3Ax@example.com?algorithm=SHA"),
             "{link}"
         );
-        assert!(made["barcode"].as_str().unwrap().starts_with("iVBORw0KGgo"));
+        assert!(
+            generated["barcode"]
+                .as_str()
+                .unwrap()
+                .starts_with("iVBORw0KGgo")
+        );
         world.write("t/keys/app", json!({"url": link})).unwrap();
-        let shown = world.read("t/keys/own").unwrap();
-        assert_eq!(shown["account_name"], "ann:x@example.com");
-        assert_eq!(shown, world.read("t/keys/app").unwrap());
-        let made = code(&mut world, "app");
-        assert_eq!(made.len(), code_length);
-        assert_eq!(check(&mut world, "own", &made), "true");
+        let data = world.read("t/keys/own").unwrap();
+        assert_eq!(data["account_name"], "ann:x@example.com");
+        assert_eq!(data, world.read("t/keys/app").unwrap());
+        let generated = code(&mut world, "app");
+        assert_eq!(generated.len(), code_length);
+        assert_eq!(check(&mut world, "own", &generated), "true");
     }
     let base = json!({"generate": true, "issuer": "i", "account_name": "a"});
     let mut with = |name: &str, value: Value| {
-        let mut wish = base.clone();
-        wish[name] = value;
+        let mut request = base.clone();
+        request[name] = value;
         world
-            .write("t/keys/k", wish)
-            .map_err(|refusal| refusal.to_string())
+            .write("t/keys/k", request)
+            .map_err(|error| error.to_string())
     };
     assert_eq!(with("exported", json!(false)), Ok(Value::Null));
     assert!(with("qr_size", json!(0)).unwrap().get("barcode").is_none());
@@ -204,14 +209,14 @@ fn keys_are_made_for_apps() {
         ("url", json!("otpauth://totp/a?secret=GEZDGNBV")),
         ("algorithm", json!("MD5")),
     ] {
-        let told = with(name, value).unwrap_err();
-        assert!(told.starts_with(&format!("{name}: ")), "{told}");
+        let message = with(name, value).unwrap_err();
+        assert!(message.starts_with(&format!("{name}: ")), "{message}");
     }
 }
 
 #[test]
-fn keys_of_others_are_taken() {
-    let mut world = world(3);
+fn keys_are_imported() {
+    let mut world = cluster(3);
     // Keys are accepted with spaces, padding and lower case.
     world
         .write(
@@ -249,13 +254,13 @@ fn keys_of_others_are_taken() {
         world
             .write("t/keys/u", json!({"url": link, "issuer": "Field"}))
             .unwrap();
-        let shown = world.read("t/keys/u").unwrap();
+        let data = world.read("t/keys/u").unwrap();
         assert_eq!(
-            (&shown["issuer"], &shown["account_name"]),
+            (&data["issuer"], &data["account_name"]),
             (&json!(issuer), &json!(account))
         );
     }
-    for (name, wrong) in [
+    for (name, invalid) in [
         ("key", ""),
         ("key", "1"),
         ("key", "===="),
@@ -267,13 +272,13 @@ fn keys_of_others_are_taken() {
         ("url", "otpauth://totp/%ff?secret=GEZDGNBV"),
         ("url", "otpauth://totp/a?secret=GEZDGNBV&period=x"),
     ] {
-        let refused = world.write("t/keys/none", json!({name: wrong}));
-        let told = refused.err().unwrap().to_string();
-        assert!(told.starts_with(name), "{told}");
+        let result = world.write("t/keys/none", json!({name: invalid}));
+        let message = result.err().unwrap().to_string();
+        assert!(message.starts_with(name), "{message}");
     }
     let endless = "otpauth://totp/a?secret=GEZDGNBV&period=18446744073709551615";
-    let refused = world.write("t/keys/none", json!({"url": endless}));
-    assert_eq!(refused.err().unwrap().to_string(), "period: is too long");
+    let result = world.write("t/keys/none", json!({"url": endless}));
+    assert_eq!(result.err().unwrap().to_string(), "period: is too long");
     world.delete("t/keys/u").unwrap();
     assert_eq!(reason(world.read("t/keys/u")), "SECRET_NOT_FOUND");
 }

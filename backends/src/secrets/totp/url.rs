@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::key::Key;
 
-const BEGIN: &str = "otpauth://totp/";
+const PREFIX: &str = "otpauth://totp/";
 /// The characters to escape in a query value.
 const VALUE: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -23,7 +23,7 @@ const LABEL: &AsciiSet = &VALUE.remove(b'@');
 pub(super) fn write(key: &Key) -> Zeroizing<String> {
     let label = |text| utf8_percent_encode(text, LABEL);
     Zeroizing::new(format!(
-        "{BEGIN}{}:{}?algorithm={}&digits={}&issuer={}&period={}&secret={}",
+        "{PREFIX}{}:{}?algorithm={}&digits={}&issuer={}&period={}&secret={}",
         label(&key.issuer),
         label(&key.account),
         key.algorithm,
@@ -38,10 +38,10 @@ pub(super) fn write(key: &Key) -> Zeroizing<String> {
 pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String>, &'static str> {
     let link = link.expose().trim();
     let rest = link
-        .strip_prefix(BEGIN)
+        .strip_prefix(PREFIX)
         .ok_or("must start with otpauth://totp/")?;
     let (label, query) = rest.split_once('?').ok_or("the secret is missing")?;
-    let label = text(label)?;
+    let label = percent_decode(label)?;
     let (issuer, account) = match label.split_once(':') {
         Some((issuer, account)) => (Some(issuer), account),
         None => (None, label.as_ref()),
@@ -55,7 +55,7 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
     for pair in query.split('&') {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let value = Zeroizing::new(value.replace('+', " "));
-        let value = text(&value)?;
+        let value = percent_decode(&value)?;
         if value.is_empty() {
             continue;
         }
@@ -72,7 +72,7 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
     secret.ok_or("the secret is missing")
 }
 
-fn text(escaped: &str) -> Result<Cow<'_, str>, &'static str> {
+fn percent_decode(escaped: &str) -> Result<Cow<'_, str>, &'static str> {
     let text = percent_decode_str(escaped).decode_utf8();
     text.map_err(|_| "must be valid UTF-8 after percent-decoding")
 }

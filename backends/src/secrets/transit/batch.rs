@@ -1,7 +1,7 @@
 //! Batch handling. A request's inputs are either its own fields or the items of `batch_input`.
 
 use serde_json::{Map, Value, json};
-use tenure_core::{refusal::Refusal, token::ErrorKind};
+use tenure_core::{request_error::RequestError, token::ErrorKind};
 
 use super::{encrypt::KEY_VERSION, material::SecretBytes};
 use crate::{
@@ -33,7 +33,7 @@ const REFERENCE: Field = Field::new("reference", FieldKind::Text, "Echoed in the
 pub(super) struct Item<'a>(Object<'a>);
 
 /// The result of one item.
-pub(super) type Outcome = Result<Map<String, Value>, Refusal>;
+pub(super) type Outcome = Result<Map<String, Value>, RequestError>;
 
 /// Returns the fields of a JSON object, for use as an item's result.
 pub(super) fn fields(value: Value) -> Map<String, Value> {
@@ -44,8 +44,8 @@ pub(super) fn fields(value: Value) -> Map<String, Value> {
 }
 
 /// Returns the value of a required field, or an error if it is missing.
-pub(super) fn required<T>(value: Option<T>, field: &Field) -> Result<T, Refusal> {
-    value.ok_or_else(|| Refusal::argument(field.name, "this field is required"))
+pub(super) fn required<T>(value: Option<T>, field: &Field) -> Result<T, RequestError> {
+    value.ok_or_else(|| RequestError::argument(field.name, "this field is required"))
 }
 
 impl<'a> Item<'a> {
@@ -54,7 +54,7 @@ impl<'a> Item<'a> {
     }
 
     /// Creates an item from the request's own fields.
-    pub fn of(request: &Request<'a>) -> Self {
+    pub fn from_request(request: &Request<'a>) -> Self {
         Self(request.body.fields().clone())
     }
 
@@ -69,23 +69,23 @@ impl<'a> Item<'a> {
     }
 
     /// Returns a string field.
-    pub fn text(&self, field: &Field) -> Result<Option<String>, Refusal> {
+    pub fn text(&self, field: &Field) -> Result<Option<String>, RequestError> {
         self.value(field).map(|value| field.text(value)).transpose()
     }
 
     /// Returns an integer field. `null` is 0, as for request fields.
-    pub fn number(&self, field: &Field) -> Result<Option<u64>, Refusal> {
+    pub fn number(&self, field: &Field) -> Result<Option<u64>, RequestError> {
         let value = self.0.get(field.name);
         value.map(|value| field.number(value)).transpose()
     }
 
     /// Returns the bytes of a base64-encoded field.
-    pub fn bytes(&self, field: &Field) -> Result<Option<SecretBytes>, Refusal> {
+    pub fn bytes(&self, field: &Field) -> Result<Option<SecretBytes>, RequestError> {
         let bytes = self.text(field)?.map(|text| base64(&text));
         match bytes {
             None => Ok(None),
             Some(Some(bytes)) => Ok(Some(SecretBytes::new(bytes))),
-            Some(None) => Err(Refusal::argument(field.name, "must be valid base64")),
+            Some(None) => Err(RequestError::argument(field.name, "must be valid base64")),
         }
     }
 }
@@ -93,34 +93,34 @@ impl<'a> Item<'a> {
 /// The items of a request.
 pub(super) struct Batch<'a> {
     pub items: Vec<Item<'a>>,
-    is_many: bool,
+    is_batch: bool,
     warnings: Vec<String>,
 }
 
 impl<'a> Batch<'a> {
     /// Returns the items of `batch_input`, or the request itself as one item. `item_fields` are the
     /// fields that the endpoint reads from each item.
-    pub fn of(
+    pub fn from_request(
         request: &Request<'a>,
         item_fields: &[Field],
         unsupported: &[Unsupported],
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, RequestError> {
         let Some(texts) = request.objects(&BATCH_INPUT)? else {
             return Ok(Self {
-                items: vec![Item::of(request)],
-                is_many: false,
+                items: vec![Item::from_request(request)],
+                is_batch: false,
                 warnings: Vec::new(),
             });
         };
         if texts.is_empty() {
-            return Err(Refusal::argument(
+            return Err(RequestError::argument(
                 BATCH_INPUT.name,
                 "must not be empty",
             ));
         }
         if texts.len() > BATCH_ITEMS_MAX {
             let problem = format!("must contain at most {BATCH_ITEMS_MAX} items");
-            return Err(Refusal::argument(BATCH_INPUT.name, problem));
+            return Err(RequestError::argument(BATCH_INPUT.name, problem));
         }
         let items: Vec<_> = texts.into_iter().map(Item::parse).collect();
         let is_read = |name: &str| {
@@ -149,7 +149,7 @@ impl<'a> Batch<'a> {
         Ok(Self {
             warnings: warnings.into_iter().flatten().collect(),
             items,
-            is_many: true,
+            is_batch: true,
         })
     }
 
@@ -157,26 +157,26 @@ impl<'a> Batch<'a> {
     /// request.
     pub fn each<T>(
         &self,
-        mut run: impl FnMut(&Item<'a>) -> Result<T, Refusal>,
-    ) -> Result<Vec<Result<T, Refusal>>, Refusal> {
+        mut run: impl FnMut(&Item<'a>) -> Result<T, RequestError>,
+    ) -> Result<Vec<Result<T, RequestError>>, RequestError> {
         let done = self.items.iter().map(|item| match run(item) {
-            Err(refusal) if refusal.kind != ErrorKind::InvalidArgument => Err(refusal),
+            Err(error) if error.kind != ErrorKind::InvalidArgument => Err(error),
             done => Ok(done),
         });
         done.collect()
     }
 
     /// Returns the response, with the results in item order.
-    pub fn reply(&self, outcomes: Vec<Outcome>) -> Result<Reply, Refusal> {
+    pub fn reply(&self, outcomes: Vec<Outcome>) -> Result<Reply, RequestError> {
         let mut outcomes = outcomes.into_iter();
-        if !self.is_many {
+        if !self.is_batch {
             let only = outcomes.next().unwrap_or_else(|| Ok(Map::new()))?;
             return Ok(Reply::json(Value::from(only).to_string()));
         }
         let results = self.items.iter().zip(outcomes).map(|(item, outcome)| {
             let mut result = match outcome {
                 Ok(result) => result,
-                Err(refusal) => fields(json!({ "error": refusal.to_string() })),
+                Err(error) => fields(json!({ "error": error.to_string() })),
             };
             let reference = item.text(&REFERENCE).ok().flatten().unwrap_or_default();
             result.insert(REFERENCE.name.to_owned(), reference.into());
@@ -194,21 +194,22 @@ impl<'a> Batch<'a> {
         &self,
         request: &Request<'_>,
         outcomes: Vec<Outcome>,
-    ) -> Result<Reply, Refusal> {
-        let refused = outcomes.iter().filter(|outcome| outcome.is_err()).count();
-        let is_partial = refused < outcomes.len();
+    ) -> Result<Reply, RequestError> {
+        let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count();
+        let is_partial = failed < outcomes.len();
         let chosen = request.number(&PARTIAL_STATUS)?.filter(|_| is_partial);
         let status = match chosen {
             None | Some(0) => 400,
             // Allow only statuses whose responses have a body.
             Some(status @ (200..=203 | 206..=299 | 400..=599)) => status,
             Some(_) => {
-                let problem = "must be a status from 200 to 299 or 400 to 599 that allows a response body";
-                return Err(Refusal::argument(PARTIAL_STATUS.name, problem));
+                let problem =
+                    "must be a status from 200 to 299 or 400 to 599 that allows a response body";
+                return Err(RequestError::argument(PARTIAL_STATUS.name, problem));
             }
         };
         Ok(Reply {
-            partial_status: u16::try_from(status).ok().filter(|_| refused > 0),
+            partial_status: u16::try_from(status).ok().filter(|_| failed > 0),
             ..self.reply(outcomes)?
         })
     }

@@ -24,7 +24,7 @@ pub(super) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
             0 => CHUNK_DIGITS,
             odd => odd,
         };
-        let (chunk, behind) = rest.split_at_checked(first)?;
+        let (chunk, tail) = rest.split_at_checked(first)?;
         let mut carry: u64 = chunk.parse().ok()?;
         for byte in bytes.iter_mut() {
             let sum = u64::from(*byte) * CHUNK + carry;
@@ -34,7 +34,7 @@ pub(super) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
         if carry > 0 {
             return None;
         }
-        rest = behind;
+        rest = tail;
     }
     bytes.reverse();
     Some(bytes)
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_the_same_in_both_forms() {
+    fn decimal_round_trips() {
         for (digits, bytes) in [
             ("0", "0000000000"),
             ("255", "00000000ff"),
@@ -82,14 +82,14 @@ mod tests {
             assert_eq!(hex::encode(&*parsed), bytes);
             assert_eq!(*format(&parsed), digits);
         }
-        for wrong in [
+        for invalid in [
             "",
             "-1",
             "1e3",
             "1099511627776",
             &"0".repeat(DIGITS_MAX + 1),
         ] {
-            assert!(parse(wrong, 5).is_none(), "{wrong}");
+            assert!(parse(invalid, 5).is_none(), "{invalid}");
         }
         let long = "9".repeat(1_233);
         assert_eq!(*format(&parse(&long, 512).unwrap()), long);

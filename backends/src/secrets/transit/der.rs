@@ -25,9 +25,9 @@ pub(super) fn elements(der: &[u8]) -> Option<Vec<&[u8]>> {
     let (mut rest, _) = element(der)?;
     let mut elements = Vec::new();
     while !rest.is_empty() {
-        let (content, behind) = element(rest)?;
+        let (content, tail) = element(rest)?;
         elements.push(content);
-        rest = behind;
+        rest = tail;
     }
     Some(elements)
 }

@@ -2,12 +2,12 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
 use super::{
     batch::{Batch, Item, Outcome, fields, required},
     job::{Job, Output, Task, run},
-    key::{Key, LoadedKey, unknown},
+    key::{Key, LoadedKey, key_not_found},
     key_type::{KeyType, TYPES},
     manage::Settings,
     material::SecretBytes,
@@ -20,12 +20,8 @@ use crate::{
     request::{Request, Scope},
 };
 
-pub(super) const PLAINTEXT: Field = Field::new(
-    "plaintext",
-    FieldKind::Text,
-    "Base64-encoded plaintext.",
-)
-.secret();
+pub(super) const PLAINTEXT: Field =
+    Field::new("plaintext", FieldKind::Text, "Base64-encoded plaintext.").secret();
 pub(super) const CIPHERTEXT: Field = Field::new(
     "ciphertext",
     FieldKind::Text,
@@ -68,18 +64,18 @@ pub(super) const BITS: Field = Field::new(
 );
 
 /// Returns the response fields for a ciphertext.
-fn shown(ciphertext: &Output) -> Map<String, Value> {
+fn ciphertext_fields(ciphertext: &Output) -> Map<String, Value> {
     let text = STANDARD.encode(ciphertext.bytes.expose());
     let text = format!("vault:v{}:{text}", ciphertext.version);
     fields(json!({ "ciphertext": text, "key_version": ciphertext.version }))
 }
 
-pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(LoadedKey::find(scope)?.is_some())
 }
 
 /// Returns the key, creating it unless the mount sets `disable_upsert`.
-fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<LoadedKey, Refusal> {
+fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<LoadedKey, RequestError> {
     if let Some(loaded) = LoadedKey::find(request)? {
         return Ok(loaded);
     }
@@ -88,13 +84,13 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
         .unwrap_or_default()
         .disable_upsert
     {
-        return Err(unknown());
+        return Err(key_not_found());
     }
-    let of = request.text(&NEW_TYPE)?.unwrap_or_default();
-    let of = KeyType::parse(&of).unwrap_or(KeyType::Aes256Gcm);
-    if of.aead().is_none() {
+    let key_type = request.text(&NEW_TYPE)?.unwrap_or_default();
+    let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
+    if key_type.aead().is_none() {
         let problem = "encrypt can create only AES and ChaCha20 keys";
-        return Err(Refusal::argument(NEW_TYPE.name, problem));
+        return Err(RequestError::argument(NEW_TYPE.name, problem));
     }
     let with_context = batch.items.iter().filter(|item| item.has(&CONTEXT));
     let with_context = with_context.count();
@@ -103,10 +99,10 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
     if derived && with_context < batch.items.len() || convergent && !derived {
         let problem = "to create a key, either all items or none must have a context, and convergent \
              encryption requires one";
-        return Err(Refusal::argument(CONTEXT.name, problem));
+        return Err(RequestError::argument(CONTEXT.name, problem));
     }
     let key = Key {
-        key_type: of.into(),
+        key_type: key_type.into(),
         derived,
         convergent,
         ..Key::default()
@@ -116,24 +112,24 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
     Ok(loaded)
 }
 
-pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [PLAINTEXT, CONTEXT, ASSOCIATED_DATA, KEY_VERSION];
-    let batch = Batch::of(request, &item_fields, unsupported::ENCRYPT)?;
+    let batch = Batch::from_request(request, &item_fields, unsupported::ENCRYPT)?;
     let texts = batch.each(|item| required(item.bytes(&PLAINTEXT)?, &PLAINTEXT))?;
     if texts.iter().all(Result::is_err) {
         // Do not create a key if no item is valid.
-        let refused = texts.into_iter().map(|text| text.map(|_| Map::new()));
-        return batch.reply_with_status(request, refused.collect());
+        let errors = texts.into_iter().map(|text| text.map(|_| Map::new()));
+        return batch.reply_with_status(request, errors.collect());
     }
     let mut loaded = find_or_create(request, &batch)?;
     let outcomes = encrypt_each(request, &mut loaded, &batch, texts)?;
     batch.reply_with_status(request, outcomes)
 }
 
-pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA];
-    let batch = Batch::of(request, &item_fields, unsupported::DECRYPT)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
+    let batch = Batch::from_request(request, &item_fields, unsupported::DECRYPT)?;
+    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
     let texts = decrypt_each(request, &mut loaded, &batch)?;
     let outcomes = texts.into_iter().map(|text| {
         let text = STANDARD.encode(text?.expose());
@@ -142,21 +138,21 @@ pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     batch.reply_with_status(request, outcomes.collect())
 }
 
-pub(super) fn rewrap(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn rewrap(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA, KEY_VERSION];
-    let batch = Batch::of(request, &item_fields, unsupported::ENCRYPT)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
+    let batch = Batch::from_request(request, &item_fields, unsupported::ENCRYPT)?;
+    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
     let texts = decrypt_each(request, &mut loaded, &batch)?;
     let outcomes = encrypt_each(request, &mut loaded, &batch, texts)?;
     batch.reply(outcomes)
 }
 
-pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let is_shown = match request.segment("kind") {
+pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let include_plaintext = match request.segment("kind") {
         "plaintext" => true,
         "wrapped" => false,
         _ => {
-            return Err(Refusal::argument(
+            return Err(RequestError::argument(
                 "path",
                 "must be datakey/plaintext or datakey/wrapped",
             ));
@@ -164,22 +160,22 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     let bytes = match request.number(&BITS)?.unwrap_or(256) {
         bits @ (128 | 256 | 512) => bits / 8,
-        _ => return Err(Refusal::argument(BITS.name, "must be 128, 256 or 512")),
+        _ => return Err(RequestError::argument(BITS.name, "must be 128, 256 or 512")),
     };
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
+    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let mut key = SecretBytes::new(vec![0; usize::try_from(bytes).unwrap_or_default()]);
     request.random.fill(key.expose_mut());
     let text = STANDARD.encode(key.expose());
-    let item = Item::of(request);
+    let item = Item::from_request(request);
     let job = job(request, &mut loaded, &item, Task::Encrypt, version, key)?;
     // Encrypt inline. The input is small, and a call to the compute pool would need the same random
     // key each time the request is planned.
-    let mut answer = shown(&job.result()?);
-    if is_shown {
-        answer.insert(PLAINTEXT.name.to_owned(), text.into());
+    let mut response = ciphertext_fields(&job.result()?);
+    if include_plaintext {
+        response.insert(PLAINTEXT.name.to_owned(), text.into());
     }
-    Ok(Reply::json(Value::from(answer).to_string()))
+    Ok(Reply::json(Value::from(response).to_string()))
 }
 
 /// Encrypts each item's plaintext.
@@ -187,28 +183,30 @@ fn encrypt_each(
     request: &Request<'_>,
     loaded: &mut LoadedKey,
     batch: &Batch<'_>,
-    texts: Vec<Result<SecretBytes, Refusal>>,
-) -> Result<Vec<Outcome>, Refusal> {
+    texts: Vec<Result<SecretBytes, RequestError>>,
+) -> Result<Vec<Outcome>, RequestError> {
     let mut texts = texts.into_iter();
     let jobs = batch.each(|item| {
-        let text = texts.next().unwrap_or_else(|| Err(unknown()));
-        let asked = match item.number(&KEY_VERSION)? {
+        let text = texts.next().unwrap_or_else(|| Err(key_not_found()));
+        let requested = match item.number(&KEY_VERSION)? {
             None => request.number(&KEY_VERSION)?,
-            asked => asked,
+            requested => requested,
         };
-        let version = loaded.key.version_to_use(asked)?;
+        let version = loaded.key.version_to_use(requested)?;
         let job = job(request, loaded, item, Task::Encrypt, version, text?)?;
         if job.bytes() > KEY_USE_BYTES_MAX {
             let problem = format!(
                 "must be at most {KEY_USE_BYTES_MAX} bytes including context and associated \
                  data, so that the ciphertext fits in a decrypt request"
             );
-            return Err(Refusal::argument(PLAINTEXT.name, problem));
+            return Err(RequestError::argument(PLAINTEXT.name, problem));
         }
         Ok(job)
     })?;
     let outputs = run(request, jobs)?.into_iter();
-    Ok(outputs.map(|output| Ok(shown(&output?))).collect())
+    Ok(outputs
+        .map(|output| Ok(ciphertext_fields(&output?)))
+        .collect())
 }
 
 /// Decrypts each item's ciphertext.
@@ -216,12 +214,13 @@ fn decrypt_each(
     request: &Request<'_>,
     loaded: &mut LoadedKey,
     batch: &Batch<'_>,
-) -> Result<Vec<Result<SecretBytes, Refusal>>, Refusal> {
+) -> Result<Vec<Result<SecretBytes, RequestError>>, RequestError> {
     let jobs = batch.each(|item| {
         let text = required(item.text(&CIPHERTEXT)?, &CIPHERTEXT)?;
         let (version, text) = loaded.key.split_version(&text, "ciphertext")?;
         let bytes = STANDARD.decode(text);
-        let bytes = bytes.map_err(|_| Refusal::invalid("invalid ciphertext: could not decode base64"))?;
+        let bytes = bytes
+            .map_err(|_| RequestError::invalid("invalid ciphertext: could not decode base64"))?;
         let input = SecretBytes::new(bytes);
         job(request, loaded, item, Task::Decrypt, version, input)
     })?;
@@ -237,22 +236,22 @@ fn job(
     task: Task,
     version: u32,
     input: SecretBytes,
-) -> Result<Job, Refusal> {
-    let (of, derived, convergent) = (
-        loaded.key.of_type()?,
+) -> Result<Job, RequestError> {
+    let (key_type, derived, convergent) = (
+        loaded.key.checked_type()?,
         loaded.key.derived,
         loaded.key.convergent,
     );
-    if !of.encrypts() {
-        let message = format!("key type {} does not support encryption", of.name());
-        return Err(Refusal::invalid(message));
+    if !key_type.encrypts() {
+        let message = format!("key type {} does not support encryption", key_type.name());
+        return Err(RequestError::invalid(message));
     }
     let associated_data = item.bytes(&ASSOCIATED_DATA)?.unwrap_or_default();
     let context = item.bytes(&CONTEXT)?;
     let material = &loaded.version(scope, version)?.material;
     let mut job = Job {
         task: task.into(),
-        key_type: of.into(),
+        key_type: key_type.into(),
         key: material.private.clone(),
         input,
         associated_data: associated_data.expose().to_vec(),
@@ -260,25 +259,25 @@ fn job(
         version,
         ..Job::default()
     };
-    if of.aead().is_none() {
+    if key_type.aead().is_none() {
         if !job.associated_data.is_empty() {
-            let problem = format!("is not supported for key type {}", of.name());
-            return Err(Refusal::argument(ASSOCIATED_DATA.name, problem));
+            let problem = format!("is not supported for key type {}", key_type.name());
+            return Err(RequestError::argument(ASSOCIATED_DATA.name, problem));
         }
         if task == Task::Encrypt {
             job.key = SecretBytes::new(material.public.clone());
         }
     }
     if derived {
-        job.context = needed_context(context)?;
+        job.context = required_context(context)?;
     }
     Ok(job)
 }
 
 /// Returns the context that a derived key requires.
-pub(super) fn needed_context(context: Option<SecretBytes>) -> Result<Vec<u8>, Refusal> {
+pub(super) fn required_context(context: Option<SecretBytes>) -> Result<Vec<u8>, RequestError> {
     let context = context.map(|context| context.expose().to_vec());
     let context = context.filter(|context| !context.is_empty());
     let problem = "missing 'context' for key derivation; a derived key requires a context";
-    context.ok_or_else(|| Refusal::argument(CONTEXT.name, problem))
+    context.ok_or_else(|| RequestError::argument(CONTEXT.name, problem))
 }

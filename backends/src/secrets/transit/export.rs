@@ -8,18 +8,18 @@ use aws_lc_rs::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::Message;
 use serde_json::{Map, Value, json};
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
 use super::{
     der::{inner_key, pem},
-    key::{LoadedKey, unknown},
+    key::{LoadedKey, key_not_found},
     key_type::KeyType,
     material::Material,
 };
 use crate::{
-    backend::Reply, limits::KEY_VERSIONS_EXPORTED_MAX, question::Work, refusals::NOT_FOUND,
-    request::Request,
+    backend::Reply, external_call::Computation, limits::KEY_VERSIONS_EXPORTED_MAX,
+    refusals::NOT_FOUND, request::Request,
 };
 
 /// The kind of key material to export.
@@ -33,9 +33,9 @@ enum Part {
 }
 
 // Parsing an ECDSA key validates it, which is slow, so formatting runs in the compute pool.
-const WRITE: Work = Work {
+const FORMAT_KEYS: Computation = Computation {
     name: "transit: write keys",
-    run: write,
+    run: format_keys,
 };
 
 /// The key versions to export.
@@ -51,40 +51,49 @@ struct Versions {
 }
 
 /// Converts encoded [`Versions`] to a JSON list of strings.
-fn write(versions: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+fn format_keys(versions: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let versions = Versions::decode(versions).ok()?;
-    let (of, part) = (versions.key_type(), versions.part());
-    let texts = versions.versions.iter().map(|one| written(of, part, one));
+    let (key_type, part) = (versions.key_type(), versions.part());
+    let texts = versions
+        .versions
+        .iter()
+        .map(|one| format_key(key_type, part, one));
     let texts = texts.collect::<Option<Vec<_>>>()?;
     Some(Zeroizing::new(serde_json::to_vec(&texts).ok()?))
 }
 
-pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let part = match request.segment("part") {
         "encryption-key" => Part::Encryption,
         "signing-key" => Part::Signing,
         "hmac-key" => Part::Hmac,
         "public-key" => Part::Public,
         _ => {
-            let problem = "the export type must be encryption-key, signing-key, hmac-key or public-key";
-            return Err(Refusal::argument("path", problem));
+            let problem =
+                "the export type must be encryption-key, signing-key, hmac-key or public-key";
+            return Err(RequestError::argument("path", problem));
         }
     };
     let mut loaded = LoadedKey::find(request)?.ok_or(NOT_FOUND)?;
-    let (key, of) = (loaded.key.clone(), loaded.key.of_type()?);
+    let (key, key_type) = (loaded.key.clone(), loaded.key.checked_type()?);
     if !key.exportable && part != Part::Public {
-        return Err(Refusal::invalid("private key material is not exportable"));
+        return Err(RequestError::invalid(
+            "private key material is not exportable",
+        ));
     }
-    let has_it = match part {
-        Part::Encryption => of.encrypts(),
-        Part::Signing => of.signs(),
+    let is_supported = match part {
+        Part::Encryption => key_type.encrypts(),
+        Part::Signing => key_type.signs(),
         Part::Hmac => true,
         // A derived key's own public key verifies no signature.
-        Part::Public => of.signs() && !key.derived,
+        Part::Public => key_type.signs() && !key.derived,
     };
-    if !has_it {
-        let message = format!("key type {} does not support this export type", of.name());
-        return Err(Refusal::invalid(message));
+    if !is_supported {
+        let message = format!(
+            "key type {} does not support this export type",
+            key_type.name()
+        );
+        return Err(RequestError::invalid(message));
     }
     let oldest = key.oldest_readable();
     let versions = match request.segment("version") {
@@ -92,34 +101,41 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         "latest" => key.latest..=key.latest,
         version => match version.parse() {
             Ok(version) if (oldest..=key.latest).contains(&version) => version..=version,
-            _ => return Err(Refusal::argument("version", "does not exist or is below min_decryption_version")),
+            _ => {
+                return Err(RequestError::argument(
+                    "version",
+                    "does not exist or is below min_decryption_version",
+                ));
+            }
         },
     };
     if versions.clone().count() > KEY_VERSIONS_EXPORTED_MAX {
-        let problem = format!("at most {KEY_VERSIONS_EXPORTED_MAX} versions can be exported at once; specify \
-             a version");
-        return Err(Refusal::argument("version", problem));
+        let problem = format!(
+            "at most {KEY_VERSIONS_EXPORTED_MAX} versions can be exported at once; specify \
+             a version"
+        );
+        return Err(RequestError::argument("version", problem));
     }
     let mut materials = Vec::new();
     for number in versions.clone() {
         materials.push(loaded.version(request, number)?.material.clone());
     }
-    let asked = Versions {
-        key_type: of.into(),
+    let input = Versions {
+        key_type: key_type.into(),
         part: part.into(),
         versions: materials,
     };
-    let texts = request.compute(WRITE, Zeroizing::new(asked.encode_to_vec()))?;
-    let texts = serde_json::from_slice::<Vec<Value>>(texts).map_err(|_| unknown())?;
+    let texts = request.compute(FORMAT_KEYS, Zeroizing::new(input.encode_to_vec()))?;
+    let texts = serde_json::from_slice::<Vec<Value>>(texts).map_err(|_| key_not_found())?;
     let keys = versions.map(|number| number.to_string()).zip(texts);
     let keys = keys.collect::<Map<_, _>>();
-    let shown = json!({ "name": loaded.name, "type": of.name(), "keys": keys });
-    Ok(Reply::json(shown.to_string()))
+    let data = json!({ "name": loaded.name, "type": key_type.name(), "keys": keys });
+    Ok(Reply::json(data.to_string()))
 }
 
-fn written(of: KeyType, part: Part, material: &Material) -> Option<String> {
+fn format_key(key_type: KeyType, part: Part, material: &Material) -> Option<String> {
     let private = material.private.expose();
-    Some(match (part, of.curve(), of.rsa()) {
+    Some(match (part, key_type.curve(), key_type.rsa()) {
         (Part::Hmac, ..) => STANDARD.encode(material.hmac.expose()),
         (Part::Public, None, None) => STANDARD.encode(&material.public),
         (Part::Public, Some(_), _) => pem("PUBLIC KEY", &material.public).trim_end().to_owned(),

@@ -3,7 +3,7 @@
 use aws_lc_rs::{digest, hmac as aws_hmac};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::json;
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
 use super::{
     batch::{INPUT, Item, required},
@@ -62,18 +62,22 @@ pub(super) const FORMAT: Field = Field::new(
 impl Hash {
     /// Returns the algorithm in the path, or else in the first of `fields` that is set. It must be
     /// in `allowed`.
-    pub fn of(request: &Request<'_>, fields: &[&Field], taken: &[&str]) -> Result<Self, Refusal> {
+    pub fn from_request(
+        request: &Request<'_>,
+        fields: &[&Field],
+        allowed: &[&str],
+    ) -> Result<Self, RequestError> {
         let mut name = request.segment("algorithm").to_owned();
         for field in fields {
             if name.is_empty() {
                 name = request.text(field)?.unwrap_or_default();
             }
         }
-        let is_taken = name.is_empty() || taken.contains(&name.as_str());
+        let is_allowed = name.is_empty() || allowed.contains(&name.as_str());
         Ok(match name.as_str() {
-            _ if !is_taken => {
-                let problem = format!("must be one of {}", taken.join(", "));
-                return Err(Refusal::argument("algorithm", problem));
+            _ if !is_allowed => {
+                let problem = format!("must be one of {}", allowed.join(", "));
+                return Err(RequestError::argument("algorithm", problem));
             }
             "sha1" => Self::Sha1,
             "sha2-224" => Self::Sha224,
@@ -140,11 +144,11 @@ pub(super) fn digest(job: &Job) -> SecretBytes {
 }
 
 /// Encodes bytes in the requested format, or in `default`.
-pub(super) fn written(
+pub(super) fn encode_output(
     request: &Request<'_>,
     bytes: &[u8],
     default: &str,
-) -> Result<String, Refusal> {
+) -> Result<String, RequestError> {
     let format = request.text(&FORMAT)?.unwrap_or_default();
     let format = match format.as_str() {
         "" => default,
@@ -156,9 +160,9 @@ pub(super) fn written(
     })
 }
 
-pub(super) fn hash(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let hash = Hash::of(request, &[&ALGORITHM], &HASHES)?;
-    let input = required(Item::of(request).bytes(&INPUT)?, &INPUT)?;
+pub(super) fn hash(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let hash = Hash::from_request(request, &[&ALGORITHM], &HASHES)?;
+    let input = required(Item::from_request(request).bytes(&INPUT)?, &INPUT)?;
     let job = Job {
         task: Task::Hash.into(),
         input,
@@ -170,6 +174,6 @@ pub(super) fn hash(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     let mut sums = run(request, vec![Ok(job)])?.into_iter();
     let sum = sums.next().transpose()?.unwrap_or_default();
-    let sum = written(request, sum.bytes.expose(), "hex")?;
+    let sum = encode_output(request, sum.bytes.expose(), "hex")?;
     Ok(Reply::json(json!({ "sum": sum }).to_string()))
 }

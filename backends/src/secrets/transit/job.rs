@@ -3,7 +3,7 @@
 
 use prost::Message;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendRows, ReadError, Table},
 };
 use zeroize::Zeroizing;
@@ -15,12 +15,12 @@ use super::{
     signature::{self, Scheme},
 };
 use crate::{
-    limits::{KEY_USE_AT_A_TIME_US_MAX, KEY_USE_AT_ONCE_US_MAX, KEY_USE_US_MAX},
-    question::Work,
+    external_call::Computation,
+    limits::{KEY_USE_CHUNK_US_MAX, KEY_USE_INLINE_US_MAX, KEY_USE_US_MAX},
     request::Request,
 };
 
-const COMPUTE: Work = Work {
+const COMPUTE: Computation = Computation {
     name: "transit: use keys",
     run: compute,
 };
@@ -117,15 +117,15 @@ struct JobResult {
 
 impl Job {
     fn run(&self) -> Option<Output> {
-        let answer = |is_valid: bool| SecretBytes::new(vec![is_valid.into()]);
+        let encode_bool = |is_valid: bool| SecretBytes::new(vec![is_valid.into()]);
         let mut public_key = Vec::new();
         let bytes = match self.task() {
             Task::Encrypt => cipher::encrypt(self)?,
             Task::Decrypt => cipher::decrypt(self)?,
             Task::Sign => signature::sign(self, &mut public_key)?,
-            Task::Verify => answer(signature::verify(self)?),
+            Task::Verify => encode_bool(signature::verify(self)?),
             Task::Hmac => hash::hmac(self),
-            Task::VerifyHmac => answer(hash::verify_hmac(self)),
+            Task::VerifyHmac => encode_bool(hash::verify_hmac(self)),
             Task::Hash => hash::digest(self),
         };
         Some(Output {
@@ -136,17 +136,15 @@ impl Job {
     }
 
     /// Runs the job, and returns the caller's error if it fails.
-    pub fn result(&self) -> Result<Output, Refusal> {
-        self.run().ok_or_else(|| self.refusal())
+    pub fn result(&self) -> Result<Output, RequestError> {
+        self.run().ok_or_else(|| self.error())
     }
 
-    fn refusal(&self) -> Refusal {
-        Refusal::invalid(match self.task() {
+    fn error(&self) -> RequestError {
+        RequestError::invalid(match self.task() {
             Task::Encrypt => "plaintext: is too long for this key type",
             Task::Decrypt => "cipher: message authentication failed",
-            _ => {
-                "input: this key type does not support the hash algorithm or the digest length"
-            }
+            _ => "input: this key type does not support the hash algorithm or the digest length",
         })
     }
 
@@ -156,17 +154,17 @@ impl Job {
     }
 
     /// Returns the estimated CPU time in microseconds.
-    fn use_us(&self) -> u64 {
-        let of = self.key_type();
-        let of_key = match self.task() {
-            Task::Hmac | Task::VerifyHmac | Task::Hash => KeyType::Hmac.use_us(),
+    fn cpu_us(&self) -> u64 {
+        let key_type = self.key_type();
+        let key_us = match self.task() {
+            Task::Hmac | Task::VerifyHmac | Task::Hash => KeyType::Hmac.cpu_us(),
             // RSA public key operations are much faster.
-            Task::Encrypt | Task::Verify if of.rsa().is_some() => of.use_us() / 20,
-            Task::Verify => of.use_us() * 2,
-            Task::Encrypt | Task::Decrypt | Task::Sign => of.use_us(),
+            Task::Encrypt | Task::Verify if key_type.rsa().is_some() => key_type.cpu_us() / 20,
+            Task::Verify => key_type.cpu_us() * 2,
+            Task::Encrypt | Task::Decrypt | Task::Sign => key_type.cpu_us(),
         };
-        let of_bytes = self.input.expose().len() / BYTES_PER_US;
-        of_key.saturating_add(u64::try_from(of_bytes).unwrap_or(u64::MAX))
+        let input_us = self.input.expose().len() / BYTES_PER_US;
+        key_us.saturating_add(u64::try_from(input_us).unwrap_or(u64::MAX))
     }
 }
 
@@ -182,24 +180,24 @@ fn compute(jobs: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
 /// Runs the valid jobs, and passes the other items' errors through.
 pub(super) fn run(
     request: &Request<'_>,
-    jobs: Vec<Result<Job, Refusal>>,
-) -> Result<Vec<Result<Output, Refusal>>, Refusal> {
-    let use_us: u64 = jobs.iter().flatten().map(Job::use_us).sum();
-    if use_us > KEY_USE_US_MAX {
+    jobs: Vec<Result<Job, RequestError>>,
+) -> Result<Vec<Result<Output, RequestError>>, RequestError> {
+    let cpu_us: u64 = jobs.iter().flatten().map(Job::cpu_us).sum();
+    if cpu_us > KEY_USE_US_MAX {
         let message = "too much work for one request; send fewer batch items";
-        return Err(Refusal::invalid(message));
+        return Err(RequestError::invalid(message));
     }
-    if use_us <= KEY_USE_AT_ONCE_US_MAX {
+    if cpu_us <= KEY_USE_INLINE_US_MAX {
         return Ok(jobs.into_iter().map(|job| job?.result()).collect());
     }
     let mut parts = vec![Jobs::default()];
     let mut part_us = 0;
     for job in jobs.iter().flatten() {
-        if part_us > 0 && part_us + job.use_us() > KEY_USE_AT_A_TIME_US_MAX {
+        if part_us > 0 && part_us + job.cpu_us() > KEY_USE_CHUNK_US_MAX {
             parts.push(Jobs::default());
             part_us = 0;
         }
-        part_us += job.use_us();
+        part_us += job.cpu_us();
         if let Some(part) = parts.last_mut() {
             part.jobs.push(job.clone());
         }
@@ -218,7 +216,7 @@ pub(super) fn run(
     let done = jobs.into_iter().map(|job| {
         let job = job?;
         let output = results.next().and_then(|result| result.output);
-        output.ok_or_else(|| job.refusal())
+        output.ok_or_else(|| job.error())
     });
     Ok(done.collect())
 }

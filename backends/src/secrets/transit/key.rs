@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     token::ErrorKind,
     types::UnixMillis,
@@ -89,17 +89,16 @@ fn version_name(key: &str, number: u32) -> String {
 }
 
 /// Returns the error for a missing key.
-pub(super) fn unknown() -> Refusal {
-    Refusal::invalid("encryption key not found")
+pub(super) fn key_not_found() -> RequestError {
+    RequestError::invalid("encryption key not found")
 }
 
 impl Key {
     /// Returns the key's type, or an error if this version does not recognize it.
-    pub fn of_type(&self) -> Result<KeyType, Refusal> {
-        let message =
-            "this node does not support the key's type; the key was created by a newer \
+    pub fn checked_type(&self) -> Result<KeyType, RequestError> {
+        let message = "this node does not support the key's type; the key was created by a newer \
              server version";
-        let newer = Refusal::new(ErrorKind::Unimplemented, "UNSUPPORTED_OPERATION", message);
+        let newer = RequestError::new(ErrorKind::Unimplemented, "UNSUPPORTED_OPERATION", message);
         KeyType::try_from(self.key_type).map_err(|_| newer)
     }
 
@@ -114,15 +113,15 @@ impl Key {
     }
 
     /// Returns the version to encrypt or sign with. `None` and 0 select the latest.
-    pub fn version_to_use(&self, asked: Option<u64>) -> Result<u32, Refusal> {
-        let wrong = |problem| Err(Refusal::argument("key_version", problem));
-        let asked = u32::try_from(asked.unwrap_or(0)).unwrap_or(u32::MAX);
-        match asked {
+    pub fn version_to_use(&self, requested: Option<u64>) -> Result<u32, RequestError> {
+        let invalid = |problem| Err(RequestError::argument("key_version", problem));
+        let requested = u32::try_from(requested.unwrap_or(0)).unwrap_or(u32::MAX);
+        match requested {
             0 => Ok(self.latest),
-            version if version > self.latest => wrong("is higher than the latest key version"),
+            version if version > self.latest => invalid("is higher than the latest key version"),
             // Never encrypt with a version that could not decrypt the result.
             version if version < self.min_encryption.max(self.oldest_readable()) => {
-                wrong("is less than the minimum encryption key version")
+                invalid("is less than the minimum encryption key version")
             }
             version => Ok(version),
         }
@@ -130,22 +129,26 @@ impl Key {
 
     /// Splits a `vault:v1:…` string into its version and payload, and checks that the version may
     /// still be used.
-    pub fn split_version<'t>(&self, text: &'t str, what: &str) -> Result<(u32, &'t str), Refusal> {
-        let wrong = |problem: &str| Refusal::invalid(format!("invalid {what}: {problem}"));
+    pub fn split_version<'t>(
+        &self,
+        text: &'t str,
+        what: &str,
+    ) -> Result<(u32, &'t str), RequestError> {
+        let invalid = |problem: &str| RequestError::invalid(format!("invalid {what}: {problem}"));
         let rest = text.strip_prefix("vault:v");
-        let rest = rest.ok_or_else(|| wrong("no prefix"))?;
-        let (version, rest) = rest.split_once(':').ok_or_else(|| wrong("no version"))?;
+        let rest = rest.ok_or_else(|| invalid("no prefix"))?;
+        let (version, rest) = rest.split_once(':').ok_or_else(|| invalid("no version"))?;
         let version = version.parse::<u32>();
         // The earliest ciphertexts numbered versions from 0.
         let version = version
-            .map_err(|_| wrong("version number could not be decoded"))?
+            .map_err(|_| invalid("version number could not be decoded"))?
             .max(1);
         if version > self.latest {
-            return Err(wrong("version is too new"));
+            return Err(invalid("version is too new"));
         }
         if version < self.oldest_readable() {
             let message = "ciphertext or signature version is disallowed by policy (too old)";
-            return Err(Refusal::invalid(message));
+            return Err(RequestError::invalid(message));
         }
         Ok((version, rest))
     }
@@ -171,7 +174,7 @@ pub(super) struct LoadedKey {
 
 impl LoadedKey {
     /// Returns the key that the path names.
-    pub fn find(scope: &Scope<'_>) -> Result<Option<Self>, Refusal> {
+    pub fn find(scope: &Scope<'_>) -> Result<Option<Self>, RequestError> {
         let name = scope.segment("name").to_owned();
         let key = scope.get::<Key>(&name)?;
         Ok(key.map(|key| Self::new(name, key)))
@@ -187,7 +190,7 @@ impl LoadedKey {
     }
 
     /// Writes the key and updates its automatic rotation index record.
-    pub fn save(&self, request: &mut Request<'_>) -> Result<(), Refusal> {
+    pub fn save(&self, request: &mut Request<'_>) -> Result<(), RequestError> {
         match self.key.auto_rotate_s {
             0 => request.delete::<AutoRotated>(&self.name),
             _ => request.put(&self.name, &AutoRotated {})?,
@@ -196,17 +199,18 @@ impl LoadedKey {
     }
 
     /// Creates the next version, which may be the first.
-    pub fn rotate(&mut self, request: &mut Request<'_>) -> Result<(), Refusal> {
-        self.key.of_type()?;
+    pub fn rotate(&mut self, request: &mut Request<'_>) -> Result<(), RequestError> {
+        self.key.checked_type()?;
         let material = Material::new(request, &self.name, &self.key)?;
         self.add(request, material)
     }
 
     /// Adds a version with the given material.
-    fn add(&mut self, request: &mut Request<'_>, material: Material) -> Result<(), Refusal> {
+    fn add(&mut self, request: &mut Request<'_>, material: Material) -> Result<(), RequestError> {
         if self.key.is_full() {
-            let message = format!("the key has the maximum of {KEY_VERSIONS_MAX} versions; trim it first");
-            return Err(Refusal::invalid(message));
+            let message =
+                format!("the key has the maximum of {KEY_VERSIONS_MAX} versions; trim it first");
+            return Err(RequestError::invalid(message));
         }
         let created_ms = request.context.now.get();
         self.key.latest = self.key.latest.saturating_add(1);
@@ -226,7 +230,7 @@ impl LoadedKey {
         request: &mut Request<'_>,
         number: u32,
         version: Version,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         request.put(&version_name(&self.name, number), &version)?;
         self.versions.insert(number, version);
         Ok(())
@@ -240,14 +244,14 @@ impl LoadedKey {
     }
 
     /// Returns a version, which must exist.
-    pub fn version(&mut self, scope: &Scope<'_>, number: u32) -> Result<&Version, Refusal> {
+    pub fn version(&mut self, scope: &Scope<'_>, number: u32) -> Result<&Version, RequestError> {
         if !self.versions.contains_key(&number) {
             let found = scope.get::<Version>(&version_name(&self.name, number))?;
-            let lost = ReadError::Malformed {
+            let missing = ReadError::Malformed {
                 table: BackendRows::NAME,
             };
-            self.versions.insert(number, found.ok_or(lost)?);
+            self.versions.insert(number, found.ok_or(missing)?);
         }
-        self.versions.get(&number).ok_or_else(unknown)
+        self.versions.get(&number).ok_or_else(key_not_found)
     }
 }

@@ -47,10 +47,10 @@ const NAMES: [(KeyType, &str); 11] = [
 
 /// All type names, for the `type` field.
 pub(super) const TYPES: [&str; NAMES.len()] = {
-    let (mut names, mut at) = ([""; NAMES.len()], 0);
-    while at < NAMES.len() {
-        names[at] = NAMES[at].1;
-        at += 1;
+    let (mut names, mut index) = ([""; NAMES.len()], 0);
+    while index < NAMES.len() {
+        names[index] = NAMES[index].1;
+        index += 1;
     }
     names
 };
@@ -101,13 +101,15 @@ impl KeyType {
     /// Returns the type with this API name.
     pub fn parse(name: &str) -> Option<Self> {
         let mut names = NAMES.into_iter();
-        names.find(|(_, known)| *known == name).map(|(of, _)| of)
+        names
+            .find(|(_, known)| *known == name)
+            .map(|(key_type, _)| key_type)
     }
 
     /// Returns the type's API name.
     pub fn name(self) -> &'static str {
         let mut names = NAMES.into_iter();
-        let found = names.find(|(of, _)| *of == self);
+        let found = names.find(|(key_type, _)| *key_type == self);
         found.map_or("", |(_, name)| name)
     }
 
@@ -157,7 +159,7 @@ impl KeyType {
     }
 
     /// Returns the estimated CPU time of one private key operation, in microseconds.
-    pub fn use_us(self) -> u64 {
+    pub fn cpu_us(self) -> u64 {
         match self {
             Self::Aes128Gcm | Self::Aes256Gcm | Self::ChaCha20Poly1305 | Self::Hmac => 5,
             Self::Ed25519 => 60,

@@ -2,13 +2,13 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
-use tenure_core::{refusal::Refusal, types::UnixMillis};
+use tenure_core::{request_error::RequestError, types::UnixMillis};
 
 use super::{
     batch::Item,
     der::pem,
     encrypt::CONTEXT,
-    key::{AutoRotated, Key, LoadedKey, unknown},
+    key::{AutoRotated, Key, LoadedKey, key_not_found},
     key_type::{KeyType, TYPES},
     signature::derived_public_key,
 };
@@ -99,47 +99,49 @@ impl Record for Settings {
     const KIND: u8 = 2;
 }
 
-pub(super) fn settings(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read_settings(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let settings = request.get::<Settings>("")?.unwrap_or_default();
-    let shown = json!({ DISABLE_UPSERT.name: settings.disable_upsert });
-    Ok(Reply::json(shown.to_string()))
+    let data = json!({ DISABLE_UPSERT.name: settings.disable_upsert });
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn change_settings(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write_settings(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut settings = request.get::<Settings>("")?.unwrap_or_default();
     if let Some(disable) = request.boolean(&DISABLE_UPSERT)? {
         settings.disable_upsert = disable;
     }
     request.put("", &settings)?;
-    let shown = json!({ DISABLE_UPSERT.name: settings.disable_upsert });
-    Ok(Reply::json(shown.to_string()))
+    let data = json!({ DISABLE_UPSERT.name: settings.disable_upsert });
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.list::<Key>()
 }
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let loaded = LoadedKey::find(request)?.ok_or(NOT_FOUND)?;
-    let context = Item::of(request).bytes(&CONTEXT)?.unwrap_or_default();
-    shown_for(request, loaded, context.expose())
+    let context = Item::from_request(request)
+        .bytes(&CONTEXT)?
+        .unwrap_or_default();
+    key_reply_with_context(request, loaded, context.expose())
 }
 
 /// Creates a key. An existing key is left unchanged.
-pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let of = request.text(&TYPE)?.unwrap_or_default();
-    let of = KeyType::parse(&of).unwrap_or(KeyType::Aes256Gcm);
+pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let key_type = request.text(&TYPE)?.unwrap_or_default();
+    let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
     let key_bytes = request.number(&KEY_SIZE)?.unwrap_or(0);
     if let Some(loaded) = LoadedKey::find(request)? {
-        let mut reply = shown(request, loaded)?;
+        let mut reply = key_reply(request, loaded)?;
         reply
             .warnings
             .push("the key already exists and was not changed".to_owned());
         return Ok(reply);
     }
-    let boolean = |field| Ok::<_, Refusal>(request.boolean(field)?.unwrap_or(false));
+    let boolean = |field| Ok::<_, RequestError>(request.boolean(field)?.unwrap_or(false));
     let mut key = Key {
-        key_type: of.into(),
+        key_type: key_type.into(),
         derived: boolean(&DERIVED)?,
         convergent: boolean(&CONVERGENT_ENCRYPTION)?,
         exportable: boolean(&EXPORTABLE)?,
@@ -147,22 +149,25 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         auto_rotate_s: auto_rotate(request)?.unwrap_or(0),
         ..Key::default()
     };
-    if key.derived && !of.derives() {
-        let problem = format!("key type {} does not support key derivation", of.name());
-        return Err(Refusal::argument(DERIVED.name, problem));
+    if key.derived && !key_type.derives() {
+        let problem = format!(
+            "key type {} does not support key derivation",
+            key_type.name()
+        );
+        return Err(RequestError::argument(DERIVED.name, problem));
     }
-    if key.convergent && (!key.derived || of.aead().is_none()) {
+    if key.convergent && (!key.derived || key_type.aead().is_none()) {
         let problem =
             "convergent encryption requires derivation to be enabled, and an AES or ChaCha20 key";
-        return Err(Refusal::argument(CONVERGENT_ENCRYPTION.name, problem));
+        return Err(RequestError::argument(CONVERGENT_ENCRYPTION.name, problem));
     }
-    key.key_bytes = match (of, key_bytes) {
+    key.key_bytes = match (key_type, key_bytes) {
         (KeyType::Hmac, bytes) if HMAC_KEY_BYTES.contains(&bytes) => {
             u32::try_from(bytes).unwrap_or_default()
         }
-        (of, 0) if of != KeyType::Hmac => 0,
+        (key_type, 0) if key_type != KeyType::Hmac => 0,
         _ => {
-            return Err(Refusal::argument(
+            return Err(RequestError::argument(
                 KEY_SIZE.name,
                 "must be 32 to 512 bytes for type hmac, and unset for other types",
             ));
@@ -170,34 +175,34 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     let mut loaded = LoadedKey::new(request.segment("name").to_owned(), key);
     loaded.rotate(request)?;
-    shown(request, loaded)
+    key_reply(request, loaded)
 }
 
-fn auto_rotate(request: &Request<'_>) -> Result<Option<u64>, Refusal> {
+fn auto_rotate(request: &Request<'_>) -> Result<Option<u64>, RequestError> {
     let period = request.duration(&AUTO_ROTATE_PERIOD)?;
     match period.map(|period| period.as_seconds()) {
         Some(1..AUTO_ROTATE_SECONDS_MIN) => {
             let problem = "must be 0 to disable, or at least an hour";
-            Err(Refusal::argument(AUTO_ROTATE_PERIOD.name, problem))
+            Err(RequestError::argument(AUTO_ROTATE_PERIOD.name, problem))
         }
         seconds => Ok(seconds),
     }
 }
 
-fn known(scope: &Scope<'_>) -> Result<LoadedKey, Refusal> {
-    LoadedKey::find(scope)?.ok_or_else(unknown)
+fn require_key(scope: &Scope<'_>) -> Result<LoadedKey, RequestError> {
+    LoadedKey::find(scope)?.ok_or_else(key_not_found)
 }
 
-pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut loaded = known(request)?;
+pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut loaded = require_key(request)?;
     loaded.rotate(request)?;
-    shown(request, loaded)
+    key_reply(request, loaded)
 }
 
 /// Rotates the due keys in one page of the index. Until then, requests use the previous version.
-pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let page = match request.list::<AutoRotated>() {
-        Err(refusal) if refusal.reason == NOT_FOUND.reason => return Ok(Reply::default()),
+        Err(error) if error.reason == NOT_FOUND.reason => return Ok(Reply::default()),
         page => page?,
     };
     for name in page.keys {
@@ -213,19 +218,19 @@ pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut loaded = known(request)?;
+pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut loaded = require_key(request)?;
     let key = &mut loaded.key;
-    let version = |field: &Field, kept: &mut u32, least: u32| {
-        let Some(asked) = request.number(field)? else {
+    let version = |field: &Field, stored: &mut u32, min: u32| {
+        let Some(requested) = request.number(field)? else {
             return Ok(());
         };
-        let asked = u32::try_from(asked).unwrap_or(u32::MAX).max(least);
-        if asked > key.latest {
+        let requested = u32::try_from(requested).unwrap_or(u32::MAX).max(min);
+        if requested > key.latest {
             let problem = "is higher than the latest key version";
-            return Err(Refusal::argument(field.name, problem));
+            return Err(RequestError::argument(field.name, problem));
         }
-        *kept = asked;
+        *stored = requested;
         Ok(())
     };
     let (mut min_decryption, mut min_encryption) = (key.min_decryption, key.min_encryption);
@@ -233,11 +238,12 @@ pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     version(&MIN_ENCRYPTION_VERSION, &mut min_encryption, 0)?;
     if min_encryption > 0 && min_encryption < min_decryption {
         let problem = "must not be less than min_decryption_version";
-        return Err(Refusal::argument(MIN_ENCRYPTION_VERSION.name, problem));
+        return Err(RequestError::argument(MIN_ENCRYPTION_VERSION.name, problem));
     }
     if min_decryption < key.min_available {
-        let problem = "must not be less than min_available_version, because older versions are deleted";
-        return Err(Refusal::argument(MIN_DECRYPTION_VERSION.name, problem));
+        let problem =
+            "must not be less than min_available_version, because older versions are deleted";
+        return Err(RequestError::argument(MIN_DECRYPTION_VERSION.name, problem));
     }
     (key.min_decryption, key.min_encryption) = (min_decryption, min_encryption);
     if let Some(allowed) = request.boolean(&DELETION_ALLOWED)? {
@@ -249,54 +255,58 @@ pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         key.auto_rotate_s = seconds;
     }
     loaded.save(request)?;
-    shown(request, loaded)
+    key_reply(request, loaded)
 }
 
-pub(super) fn trim(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut loaded = known(request)?;
-    let wrong = |problem| Err(Refusal::argument(MIN_AVAILABLE_VERSION.name, problem));
-    let asked = request.number(&MIN_AVAILABLE_VERSION)?.unwrap_or(0);
-    let asked = u32::try_from(asked).unwrap_or(u32::MAX);
+pub(super) fn trim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut loaded = require_key(request)?;
+    let invalid = |problem| Err(RequestError::argument(MIN_AVAILABLE_VERSION.name, problem));
+    let requested = request.number(&MIN_AVAILABLE_VERSION)?.unwrap_or(0);
+    let requested = u32::try_from(requested).unwrap_or(u32::MAX);
     let key = &loaded.key;
-    if asked < key.oldest() {
-        return wrong("cannot be decreased, because trimmed versions are permanently deleted");
+    if requested < key.oldest() {
+        return invalid("cannot be decreased, because trimmed versions are permanently deleted");
     }
     if key.min_encryption == 0 {
-        return wrong("set min_encryption_version and min_decryption_version first");
+        return invalid("set min_encryption_version and min_decryption_version first");
     }
-    if asked > key.min_encryption.min(key.min_decryption) {
-        return wrong("must not exceed min_encryption_version or min_decryption_version");
+    if requested > key.min_encryption.min(key.min_decryption) {
+        return invalid("must not exceed min_encryption_version or min_decryption_version");
     }
-    loaded.trim(request, asked);
-    loaded.key.min_available = asked;
+    loaded.trim(request, requested);
+    loaded.key.min_available = requested;
     loaded.save(request)?;
-    shown(request, loaded)
+    key_reply(request, loaded)
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let mut loaded = known(request)?;
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let mut loaded = require_key(request)?;
     if !loaded.key.deletion_allowed {
         let message =
             "deletion is not allowed for this key; set deletion_allowed in its config first";
-        return Err(Refusal::invalid(message));
+        return Err(RequestError::invalid(message));
     }
-    let behind = loaded.key.latest.saturating_add(1);
-    loaded.trim(request, behind);
+    let next_version = loaded.key.latest.saturating_add(1);
+    loaded.trim(request, next_version);
     request.delete::<AutoRotated>(&loaded.name);
     request.delete::<Key>(&loaded.name);
     Ok(Reply::default())
 }
 
-fn shown(scope: &Scope<'_>, loaded: LoadedKey) -> Result<Reply, Refusal> {
-    shown_for(scope, loaded, &[])
+fn key_reply(scope: &Scope<'_>, loaded: LoadedKey) -> Result<Reply, RequestError> {
+    key_reply_with_context(scope, loaded, &[])
 }
 
 /// Returns a key's read response. For a derived key, the public keys are those for `context`.
-fn shown_for(scope: &Scope<'_>, mut loaded: LoadedKey, context: &[u8]) -> Result<Reply, Refusal> {
-    let (key, of) = (loaded.key.clone(), loaded.key.of_type()?);
+fn key_reply_with_context(
+    scope: &Scope<'_>,
+    mut loaded: LoadedKey,
+    context: &[u8],
+) -> Result<Reply, RequestError> {
+    let (key, key_type) = (loaded.key.clone(), loaded.key.checked_type()?);
     let mut out = json!({
         "name": loaded.name,
-        "type": of.name(),
+        "type": key_type.name(),
         "derived": key.derived,
         "exportable": key.exportable,
         "allow_plaintext_backup": key.allow_plaintext_backup,
@@ -307,16 +317,16 @@ fn shown_for(scope: &Scope<'_>, mut loaded: LoadedKey, context: &[u8]) -> Result
         "min_available_version": key.min_available,
         "min_decryption_version": key.min_decryption,
         "min_encryption_version": key.min_encryption,
-        "supports_encryption": of.encrypts(),
-        "supports_decryption": of.encrypts(),
-        "supports_signing": of.signs(),
-        "supports_derivation": of.derives(),
+        "supports_encryption": key_type.encrypts(),
+        "supports_decryption": key_type.encrypts(),
+        "supports_signing": key_type.signs(),
+        "supports_derivation": key_type.derives(),
     });
     if key.derived {
         out["kdf"] = "hkdf_sha256".into();
         out["convergent_encryption"] = key.convergent.into();
     }
-    if of == KeyType::Hmac {
+    if key_type == KeyType::Hmac {
         out["key_size"] = key.key_bytes.into();
     }
     let first = key.oldest_readable();
@@ -326,8 +336,8 @@ fn shown_for(scope: &Scope<'_>, mut loaded: LoadedKey, context: &[u8]) -> Result
         let version = loaded.version(scope, number)?;
         let created = UnixMillis::new(version.created_ms);
         let public = &version.material.public;
-        let public = match (of.curve(), of.rsa()) {
-            (None, None) if of == KeyType::Ed25519 && key.derived => match context {
+        let public = match (key_type.curve(), key_type.rsa()) {
+            (None, None) if key_type == KeyType::Ed25519 && key.derived => match context {
                 [] => String::new(),
                 context => {
                     let key = derived_public_key(&version.material.private, context);
@@ -337,15 +347,15 @@ fn shown_for(scope: &Scope<'_>, mut loaded: LoadedKey, context: &[u8]) -> Result
             (None, None) => STANDARD.encode(public),
             _ => pem("PUBLIC KEY", public),
         };
-        let shown = match of.signs() {
+        let entry = match key_type.signs() {
             true => json!({
-                "name": of.curve().map_or(of.name(), |curve| curve.name),
+                "name": key_type.curve().map_or(key_type.name(), |curve| curve.name),
                 "creation_time": time(created),
                 "public_key": public,
             }),
             false => created.as_seconds().into(),
         };
-        versions.insert(number.to_string(), shown);
+        versions.insert(number.to_string(), entry);
     }
     out["keys"] = Value::from(versions);
     let mut reply = Reply::json(out.to_string());

@@ -7,18 +7,18 @@ use aws_lc_rs::{
 };
 use prost::Message;
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{BackendRows, ReadError, Table},
 };
 use zeroize::Zeroizing;
 
 use super::{key::Key, key_type::KeyType};
 pub(super) use crate::secret_bytes::SecretBytes;
-use crate::{question::Work, request::Request};
+use crate::{external_call::Computation, request::Request};
 
-const MAKE: Work = Work {
+const GENERATE: Computation = Computation {
     name: "transit: make a key",
-    run: make,
+    run: generate,
 };
 /// The size of the HMAC key that every key type has.
 const HMAC_KEY_BYTES: usize = 32;
@@ -56,23 +56,27 @@ struct KeySpec {
 impl Material {
     /// Generates material for the named key. The result is the same each time the request is
     /// planned, so external calls that use it are not repeated.
-    pub fn new(request: &Request<'_>, name: &str, key: &Key) -> Result<Self, Refusal> {
+    pub fn new(request: &Request<'_>, name: &str, key: &Key) -> Result<Self, RequestError> {
         let spec = KeySpec {
             key_type: key.key_type,
             key_bytes: key.key_bytes,
             name: name.to_owned(),
         };
-        let made = request.compute(MAKE, Zeroizing::new(spec.encode_to_vec()))?;
+        let generated = request.compute(GENERATE, Zeroizing::new(spec.encode_to_vec()))?;
         let malformed = ReadError::Malformed {
             table: BackendRows::NAME,
         };
-        Ok(Self::decode(made).map_err(|_| malformed)?)
+        Ok(Self::decode(generated).map_err(|_| malformed)?)
     }
 
     /// Creates material from a private key in its stored form. Returns `None` if the key is invalid
     /// for the type.
-    pub fn of_private(of: KeyType, private: SecretBytes, hmac: SecretBytes) -> Option<Self> {
-        let public = public_of(of, private.expose())?;
+    pub fn from_private(
+        key_type: KeyType,
+        private: SecretBytes,
+        hmac: SecretBytes,
+    ) -> Option<Self> {
+        let public = derive_public_key(key_type, private.expose())?;
         Some(Self {
             private,
             hmac,
@@ -81,17 +85,17 @@ impl Material {
     }
 }
 
-fn make(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+fn generate(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let spec = KeySpec::decode(spec).ok()?;
-    let of = KeyType::try_from(spec.key_type).ok()?;
-    let private = match of {
+    let key_type = KeyType::try_from(spec.key_type).ok()?;
+    let private = match key_type {
         KeyType::Hmac => random(usize::try_from(spec.key_bytes).ok()?)?,
         KeyType::Ed25519 => {
             let pair = Ed25519KeyPair::generate().ok()?;
             let seed: Curve25519SeedBin<'_> = pair.seed().ok()?.as_be_bytes().ok()?;
             SecretBytes::new([seed.as_ref(), pair.public_key().as_ref()].concat())
         }
-        _ => match (of.aead(), of.curve(), of.rsa()) {
+        _ => match (key_type.aead(), key_type.curve(), key_type.rsa()) {
             (Some(aead), ..) => random(aead.key_len())?,
             (_, Some(curve), _) => {
                 let pair = EcdsaKeyPair::generate(curve.sign_asn1).ok()?;
@@ -104,11 +108,11 @@ fn make(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
             }
         },
     };
-    let hmac = match of {
+    let hmac = match key_type {
         KeyType::Hmac => private.clone(),
         _ => random(HMAC_KEY_BYTES)?,
     };
-    let material = Material::of_private(of, private, hmac)?;
+    let material = Material::from_private(key_type, private, hmac)?;
     Some(Zeroizing::new(material.encode_to_vec()))
 }
 
@@ -120,13 +124,13 @@ pub(super) fn random(count: usize) -> Option<SecretBytes> {
 }
 
 /// Returns the public key for a private key, or `None` if the key is invalid for the type.
-fn public_of(of: KeyType, private: &[u8]) -> Option<Vec<u8>> {
-    if of == KeyType::Ed25519 {
+fn derive_public_key(key_type: KeyType, private: &[u8]) -> Option<Vec<u8>> {
+    if key_type == KeyType::Ed25519 {
         let (seed, public) = private.split_at_checked(32)?;
         let pair = Ed25519KeyPair::from_seed_and_public_key(seed, public).ok()?;
         return Some(pair.public_key().as_ref().to_vec());
     }
-    let der: PublicKeyX509Der<'_> = match (of.aead(), of.curve(), of.rsa()) {
+    let der: PublicKeyX509Der<'_> = match (key_type.aead(), key_type.curve(), key_type.rsa()) {
         (None, Some(curve), None) => {
             let pair = EcdsaKeyPair::from_pkcs8(curve.sign_asn1, private).ok()?;
             pair.public_key().as_der().ok()?

@@ -3,7 +3,7 @@
 //! OpenBao, so keys can be migrated from them.
 
 mod backup;
-mod backup_text;
+mod backup_format;
 mod batch;
 mod cipher;
 mod decimal;
@@ -36,8 +36,8 @@ use self::{
     manage::{
         ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, CONVERGENT_ENCRYPTION, DELETION_ALLOWED,
         DERIVED, DISABLE_UPSERT, EXPORTABLE, KEY_SIZE, MIN_AVAILABLE_VERSION,
-        MIN_DECRYPTION_VERSION, MIN_ENCRYPTION_VERSION, TYPE, change_settings, configure, create,
-        delete, list, read, rotate, rotate_due, settings, trim,
+        MIN_DECRYPTION_VERSION, MIN_ENCRYPTION_VERSION, TYPE, configure, create, delete, list,
+        read, read_settings, rotate, rotate_due, trim, write_settings,
     },
     random::{BYTES, SOURCE, random},
     sign::{
@@ -46,16 +46,16 @@ use self::{
     },
 };
 use crate::{
-    backend::{Backend, Endpoint, Kind, Run, Verb},
+    backend::{Backend, Endpoint, EndpointHandler, MountKind, Verb},
     fields::Field,
     refusals::NO_SUCH_PATH,
     unsupported::Unsupported,
 };
 
 /// Creates an endpoint that normally changes no state, so that a standby can serve it.
-const fn using(
+const fn crypto_endpoint(
     path: &'static str,
-    run: Run,
+    run: EndpointHandler,
     fields: &'static [Field],
     unsupported: &'static [Unsupported],
     help: &'static str,
@@ -63,12 +63,12 @@ const fn using(
     Endpoint {
         fields,
         unsupported,
-        anywhere: true,
+        runs_on_standby: true,
         ..Endpoint::new(Verb::Write, path, run, help)
     }
 }
 
-const SIGNING: &[Field] = &[
+const SIGN_FIELDS: &[Field] = &[
     INPUT,
     BATCH_INPUT,
     CONTEXT,
@@ -80,7 +80,7 @@ const SIGNING: &[Field] = &[
     MARSHALING_ALGORITHM,
     SALT_LENGTH,
 ];
-const VERIFYING: &[Field] = &[
+const VERIFY_FIELDS: &[Field] = &[
     INPUT,
     SIGNATURE,
     HMAC,
@@ -93,14 +93,14 @@ const VERIFYING: &[Field] = &[
     MARSHALING_ALGORITHM,
     SALT_LENGTH,
 ];
-const AUTHENTICATING: &[Field] = &[INPUT, BATCH_INPUT, KEY_VERSION, HMAC_ALGORITHM];
-const HASHING: &[Field] = &[INPUT, ALGORITHM, FORMAT];
-const DRAWING: &[Field] = &[BYTES, FORMAT, SOURCE];
+const HMAC_FIELDS: &[Field] = &[INPUT, BATCH_INPUT, KEY_VERSION, HMAC_ALGORITHM];
+const HASH_FIELDS: &[Field] = &[INPUT, ALGORITHM, FORMAT];
+const RANDOM_FIELDS: &[Field] = &[BYTES, FORMAT, SOURCE];
 
 /// The engine.
 pub static BACKEND: Backend = Backend {
     name: "transit",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: None,
     built_in: false,
     help: "Encrypts, decrypts, signs, verifies and hashes data for clients, without storing \
@@ -179,7 +179,7 @@ pub static BACKEND: Backend = Backend {
         Endpoint::new(
             Verb::Read,
             "config/keys",
-            settings,
+            read_settings,
             "Read the mount-wide key settings.",
         ),
         Endpoint {
@@ -187,13 +187,13 @@ pub static BACKEND: Backend = Backend {
             ..Endpoint::new(
                 Verb::Write,
                 "config/keys",
-                change_settings,
+                write_settings,
                 "Update the mount-wide key settings.",
             )
         },
         Endpoint {
             exists: Some(exists),
-            ..using(
+            ..crypto_endpoint(
                 "encrypt/{name}",
                 encrypt,
                 &[
@@ -211,7 +211,7 @@ pub static BACKEND: Backend = Backend {
                  it does not exist.",
             )
         },
-        using(
+        crypto_endpoint(
             "decrypt/{name}",
             decrypt,
             &[
@@ -224,7 +224,7 @@ pub static BACKEND: Backend = Backend {
             unsupported::DECRYPT,
             "Decrypt a ciphertext.",
         ),
-        using(
+        crypto_endpoint(
             "rewrap/{name}",
             rewrap,
             &[
@@ -238,7 +238,7 @@ pub static BACKEND: Backend = Backend {
             "Re-encrypt a ciphertext with the key's latest version, without revealing the \
              plaintext.",
         ),
-        using(
+        crypto_endpoint(
             "datakey/{kind}/{name}",
             datakey,
             &[BITS, CONTEXT, ASSOCIATED_DATA, KEY_VERSION],
@@ -246,80 +246,80 @@ pub static BACKEND: Backend = Backend {
             "Generate a data key for the client. If kind is wrapped, only the encrypted key \
              is returned; if it is plaintext, the plaintext key is returned too.",
         ),
-        using(
+        crypto_endpoint(
             "sign/{name}",
             sign,
-            SIGNING,
+            SIGN_FIELDS,
             unsupported::SIGN,
             "Sign an input or a batch of inputs.",
         ),
-        using(
+        crypto_endpoint(
             "sign/{name}/{algorithm}",
             sign,
-            SIGNING,
+            SIGN_FIELDS,
             unsupported::SIGN,
             "Sign an input, using the given hash algorithm.",
         ),
-        using(
+        crypto_endpoint(
             "verify/{name}",
             verify,
-            VERIFYING,
+            VERIFY_FIELDS,
             unsupported::VERIFY,
             "Verify a signature or an HMAC.",
         ),
-        using(
+        crypto_endpoint(
             "verify/{name}/{algorithm}",
             verify,
-            VERIFYING,
+            VERIFY_FIELDS,
             unsupported::VERIFY,
             "Verify a signature or an HMAC, using the given hash algorithm.",
         ),
-        using(
+        crypto_endpoint(
             "hmac/{name}",
             hmac,
-            AUTHENTICATING,
+            HMAC_FIELDS,
             unsupported::HASH,
             "Compute the HMAC of an input.",
         ),
-        using(
+        crypto_endpoint(
             "hmac/{name}/{algorithm}",
             hmac,
-            AUTHENTICATING,
+            HMAC_FIELDS,
             unsupported::HASH,
             "Compute the HMAC of an input, using the given hash algorithm.",
         ),
-        using(
+        crypto_endpoint(
             "hash",
             hash,
-            HASHING,
+            HASH_FIELDS,
             unsupported::HASH,
             "Compute the hash of an input.",
         ),
-        using(
+        crypto_endpoint(
             "hash/{algorithm}",
             hash,
-            HASHING,
+            HASH_FIELDS,
             unsupported::HASH,
             "Compute the hash of an input, using the given algorithm.",
         ),
-        using(
+        crypto_endpoint(
             "random",
             random,
-            DRAWING,
+            RANDOM_FIELDS,
             unsupported::RANDOM,
             "Generate random bytes.",
         ),
-        using(
+        crypto_endpoint(
             "random/{source}",
             random,
-            DRAWING,
+            RANDOM_FIELDS,
             unsupported::RANDOM,
             "Generate random bytes. The last path segment is either a source or a byte count.",
         ),
-        using(
+        crypto_endpoint(
             "random/{source}/{bytes}",
             random,
-            DRAWING,
+            RANDOM_FIELDS,
             unsupported::RANDOM,
             "Generate the given number of random bytes. All sources read from the operating \
              system.",

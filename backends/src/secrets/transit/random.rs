@@ -1,10 +1,10 @@
 //! The `random` endpoint.
 
 use serde_json::json;
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
-use super::hash::written;
+use super::hash::encode_output;
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
@@ -25,7 +25,7 @@ pub(super) const SOURCE: Field = Field::new(
     "Entropy source: platform, seal or all. Each of them reads from the operating system.",
 );
 
-pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (first, second) = (request.segment("source"), request.segment("bytes"));
     // The source segment is optional.
     let (source, bytes) = match second.is_empty() && !SOURCES.contains(&first) {
@@ -33,7 +33,10 @@ pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         false => (first, second),
     };
     if !source.is_empty() && !SOURCES.contains(&source) {
-        return Err(Refusal::argument("source", "must be platform, seal or all"));
+        return Err(RequestError::argument(
+            "source",
+            "must be platform, seal or all",
+        ));
     }
     let bytes = match bytes {
         "" => request.number(&BYTES)?.unwrap_or(32),
@@ -41,10 +44,10 @@ pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     if !(1..=RANDOM_BYTES_MAX).contains(&bytes) {
         let problem = format!("must be 1 to {RANDOM_BYTES_MAX}");
-        return Err(Refusal::argument(BYTES.name, problem));
+        return Err(RequestError::argument(BYTES.name, problem));
     }
     let mut random = Zeroizing::new(vec![0; usize::try_from(bytes).unwrap_or_default()]);
     request.random.fill(&mut random);
-    let random = written(request, &random, "base64")?;
+    let random = encode_output(request, &random, "base64")?;
     Ok(Reply::json(json!({ "random_bytes": random }).to_string()))
 }

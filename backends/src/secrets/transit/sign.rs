@@ -5,14 +5,14 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use serde_json::json;
-use tenure_core::refusal::Refusal;
+use tenure_core::request_error::RequestError;
 
 use super::{
     batch::{BATCH_INPUT, Batch, INPUT, Item, fields, required},
-    encrypt::{CONTEXT, KEY_VERSION, needed_context},
+    encrypt::{CONTEXT, KEY_VERSION, required_context},
     hash::{HMAC_HASHES, Hash, SIGNED_HASHES},
     job::{Job, Task, run},
-    key::{LoadedKey, unknown},
+    key::{LoadedKey, key_not_found},
     key_type::KeyType,
     material::SecretBytes,
     signature::Scheme,
@@ -63,32 +63,41 @@ pub(super) const SALT_LENGTH: Field = Field::new(
     "Salt length for pss: auto (or 0) for the maximum, or hash (or -1) for the digest \
      length. Verification detects it automatically.",
 );
-pub(super) const SIGNATURE: Field =
-    Field::new("signature", FieldKind::Text, "Signature returned by the sign endpoint.").secret();
-pub(super) const HMAC: Field = Field::new("hmac", FieldKind::Text, "HMAC returned by the hmac endpoint.").secret();
+pub(super) const SIGNATURE: Field = Field::new(
+    "signature",
+    FieldKind::Text,
+    "Signature returned by the sign endpoint.",
+)
+.secret();
+pub(super) const HMAC: Field = Field::new(
+    "hmac",
+    FieldKind::Text,
+    "HMAC returned by the hmac endpoint.",
+)
+.secret();
 
 /// The signature options of a request, which apply to all of its items.
-struct Options {
-    of: KeyType,
+struct SignatureOptions {
+    key_type: KeyType,
     scheme: Scheme,
 }
 
-impl Options {
-    fn read(request: &Request<'_>, loaded: &LoadedKey) -> Result<Self, Refusal> {
-        let of = loaded.key.of_type()?;
-        if !of.signs() {
-            let message = format!("key type {} does not support signing", of.name());
-            return Err(Refusal::invalid(message));
+impl SignatureOptions {
+    fn read(request: &Request<'_>, loaded: &LoadedKey) -> Result<Self, RequestError> {
+        let key_type = loaded.key.checked_type()?;
+        if !key_type.signs() {
+            let message = format!("key type {} does not support signing", key_type.name());
+            return Err(RequestError::invalid(message));
         }
         let names = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
-        let taken = match of {
+        let allowed = match key_type {
             KeyType::Ed25519 => &SIGNED_HASHES[..],
             _ => &SIGNED_HASHES[..SIGNED_HASHES.len() - 1],
         };
-        let hash = Hash::of(request, &names, taken)?;
-        let is = |field, text| Ok::<_, Refusal>(request.text(field)?.as_deref() == Some(text));
+        let hash = Hash::from_request(request, &names, allowed)?;
+        let is = |field, text| Ok::<_, RequestError>(request.text(field)?.as_deref() == Some(text));
         Ok(Self {
-            of,
+            key_type,
             scheme: Scheme {
                 hash: hash.into(),
                 pkcs1: is(&SIGNATURE_ALGORITHM, "pkcs1v15")?,
@@ -106,10 +115,10 @@ impl Options {
         loaded: &mut LoadedKey,
         (task, version): (Task, u32),
         item: &Item<'_>,
-    ) -> Result<Job, Refusal> {
+    ) -> Result<Job, RequestError> {
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
         let context = match loaded.key.derived {
-            true => needed_context(item.bytes(&CONTEXT)?)?,
+            true => required_context(item.bytes(&CONTEXT)?)?,
             false => Vec::new(),
         };
         let material = &loaded.version(request, version)?.material;
@@ -119,7 +128,7 @@ impl Options {
         };
         Ok(Job {
             task: task.into(),
-            key_type: self.of.into(),
+            key_type: self.key_type.into(),
             key,
             context,
             input,
@@ -136,49 +145,49 @@ impl Options {
         }
     }
 
-    fn parse(&self, signature: &str) -> Result<Vec<u8>, Refusal> {
+    fn parse(&self, signature: &str) -> Result<Vec<u8>, RequestError> {
         let bytes = match self.scheme.fixed {
             true => URL_SAFE_NO_PAD.decode(signature),
             false => STANDARD.decode(signature),
         };
-        bytes.map_err(|_| Refusal::invalid("invalid base64 signature value"))
+        bytes.map_err(|_| RequestError::invalid("invalid base64 signature value"))
     }
 }
 
-pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [INPUT, CONTEXT];
-    let batch = Batch::of(request, &item_fields, unsupported::SIGN)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
-    let options = Options::read(request, &loaded)?;
+    let batch = Batch::from_request(request, &item_fields, unsupported::SIGN)?;
+    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let options = SignatureOptions::read(request, &loaded)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let jobs = batch.each(|item| options.job(request, &mut loaded, (Task::Sign, version), item))?;
     let outcomes = run(request, jobs)?.into_iter().map(|signed| {
         let signed = signed?;
         let signature = options.write(signed.bytes.expose());
         let signature = format!("vault:v{version}:{signature}");
-        let mut answer = fields(json!({ "signature": signature, "key_version": version }));
+        let mut result = fields(json!({ "signature": signature, "key_version": version }));
         if !signed.public_key.is_empty() {
             let key = STANDARD.encode(signed.public_key);
-            answer.insert("public_key".to_owned(), key.into());
+            result.insert("public_key".to_owned(), key.into());
         }
-        Ok(answer)
+        Ok(result)
     });
     batch.reply(outcomes.collect())
 }
 
-pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [INPUT, CONTEXT, SIGNATURE, HMAC];
-    let batch = Batch::of(request, &item_fields, unsupported::VERIFY)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
+    let batch = Batch::from_request(request, &item_fields, unsupported::VERIFY)?;
+    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
     let hmacs = batch.items.iter().filter(|item| item.has(&HMAC)).count();
     let jobs = match hmacs {
         1.. if hmacs < batch.items.len() => {
             let problem = "cannot mix signatures and HMACs";
-            return Err(Refusal::argument(BATCH_INPUT.name, problem));
+            return Err(RequestError::argument(BATCH_INPUT.name, problem));
         }
         1.. => hmacs_to_verify(request, &mut loaded, &batch)?,
         0 => {
-            let options = Options::read(request, &loaded)?;
+            let options = SignatureOptions::read(request, &loaded)?;
             batch.each(|item| {
                 let signature = required(item.text(&SIGNATURE)?, &SIGNATURE)?;
                 let (version, signature) = loaded.key.split_version(&signature, "signature")?;
@@ -193,10 +202,10 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     batch.reply(outcomes.collect())
 }
 
-pub(super) fn hmac(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let batch = Batch::of(request, &[INPUT], unsupported::HASH)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
-    let hash = Hash::of(request, &[&HMAC_ALGORITHM], &HMAC_HASHES)?;
+pub(super) fn hmac(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let batch = Batch::from_request(request, &[INPUT], unsupported::HASH)?;
+    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let hash = Hash::from_request(request, &[&HMAC_ALGORITHM], &HMAC_HASHES)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let jobs = batch.each(|item| {
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
@@ -213,18 +222,19 @@ fn hmacs_to_verify(
     request: &Request<'_>,
     loaded: &mut LoadedKey,
     batch: &Batch<'_>,
-) -> Result<Vec<Result<Job, Refusal>>, Refusal> {
+) -> Result<Vec<Result<Job, RequestError>>, RequestError> {
     let names = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
-    let hash = Hash::of(request, &names, &HMAC_HASHES)?;
+    let hash = Hash::from_request(request, &names, &HMAC_HASHES)?;
     batch.each(|item| {
         if item.has(&SIGNATURE) {
             let problem = "cannot be combined with hmac";
-            return Err(Refusal::argument(SIGNATURE.name, problem));
+            return Err(RequestError::argument(SIGNATURE.name, problem));
         }
         let tag = required(item.text(&HMAC)?, &HMAC)?;
         let (version, tag) = loaded.key.split_version(&tag, "HMAC")?;
         let signature = STANDARD.decode(tag);
-        let signature = signature.map_err(|_| Refusal::invalid("invalid HMAC: could not decode base64"))?;
+        let signature = signature
+            .map_err(|_| RequestError::invalid("invalid HMAC: could not decode base64"))?;
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
         let job = hmac_job(request, loaded, (Task::VerifyHmac, version), hash, input)?;
         Ok(Job { signature, ..job })
@@ -237,11 +247,11 @@ fn hmac_job(
     (task, version): (Task, u32),
     hash: Hash,
     input: SecretBytes,
-) -> Result<Job, Refusal> {
+) -> Result<Job, RequestError> {
     let key = loaded.version(request, version)?.material.hmac.clone();
     if key.expose().is_empty() {
         let message = format!("key version {version} has no HMAC key");
-        return Err(Refusal::invalid(message));
+        return Err(RequestError::invalid(message));
     }
     Ok(Job {
         task: task.into(),

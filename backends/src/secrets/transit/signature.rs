@@ -83,7 +83,7 @@ pub(super) fn sign(job: &Job, public_key: &mut Vec<u8>) -> Option<SecretBytes> {
                 false => curve.sign_asn1,
             };
             let key = EcdsaKeyPair::from_pkcs8(algorithm, key).ok()?;
-            let signature = key.sign_digest(&fitted(input, curve)?).ok()?;
+            let signature = key.sign_digest(&fit_digest_to_curve(input, curve)?).ok()?;
             signature.as_ref().to_vec()
         }
         (_, Some(_)) => {
@@ -116,7 +116,8 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
                 false => curve.verify_asn1,
             };
             let key = UnparsedPublicKey::new(algorithm, key);
-            key.verify_digest(&fitted(input, curve)?, signature).is_ok()
+            key.verify_digest(&fit_digest_to_curve(input, curve)?, signature)
+                .is_ok()
         }
         (_, Some(_)) => {
             let (parameters, algorithm) = parameters(scheme)?;
@@ -142,7 +143,7 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
 
 /// Converts a digest to the integer that ECDSA signs, by keeping its leftmost bits up to the
 /// curve's size. This lets a curve accept any hash algorithm.
-fn fitted(digest: &[u8], curve: &Curve) -> Option<Digest> {
+fn fit_digest_to_curve(digest: &[u8], curve: &Curve) -> Option<Digest> {
     let length = curve.digest.output_len();
     // Anyone can forge a signature for the integer 0.
     if digest.is_empty() {

@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{json, value::RawValue};
 
-use super::{super::Context, PathArgs, SecretLocation, version_body, written};
+use super::{super::Context, PathArgs, SecretLocation, print_write_response, version_body};
 use crate::{
     failure::{Failure, code},
     output::kv_report,
@@ -35,7 +35,7 @@ pub(crate) struct RollbackArgs {
 /// A secret version in a read response. The data stays raw JSON, so that numbers keep their
 /// precision.
 #[derive(Deserialize)]
-struct Shown {
+struct SecretVersion {
     data: Box<RawValue>,
     metadata: Metadata,
 }
@@ -45,15 +45,15 @@ struct Metadata {
     version: u64,
 }
 
-fn parse(data: &[u8]) -> Result<Shown, Failure> {
+fn parse(data: &[u8]) -> Result<SecretVersion, Failure> {
     serde_json::from_slice(data)
         .map_err(|_| Failure::local("Error: the server's response is not a valid secret version"))
 }
 
 pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let location = args.path.find(context).await?;
+    let location = args.path.resolve(context).await?;
     if args.version.is_some() {
-        location.versioned()?;
+        location.require_versioned()?;
     }
     let (data, deleted) = read(&location, args.version.unwrap_or(0)).await?;
     let id = location.client.last_request_id();
@@ -63,7 +63,7 @@ pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, 
         .output
         .show(&report, context.env, context.console)?;
     Ok(match deleted {
-        true => code::REFUSED,
+        true => code::REJECTED,
         false => code::OK,
     })
 }
@@ -82,29 +82,29 @@ async fn read(location: &SecretLocation, version: u64) -> Result<(Vec<u8>, bool)
 }
 
 pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let location = args.path.find(context).await?;
-    location.versioned()?;
+    let location = args.path.resolve(context).await?;
+    location.require_versioned()?;
     // These reads are intermediate steps, so they must not be wrapped.
-    let known = SecretLocation {
+    let unwrapped = SecretLocation {
         client: location.client.without_wrapping(),
         ..location.clone()
     };
-    let (latest, _) = read(&known, 0).await?;
+    let (latest, _) = read(&unwrapped, 0).await?;
     let current = parse(&latest)?.metadata.version;
-    let (old, deleted) = read(&known, args.version).await?;
+    let (old, deleted) = read(&unwrapped, args.version).await?;
     if deleted {
-        return Err(Failure::nothing(
+        return Err(Failure::not_found(
             "Error: cannot roll back to a deleted or destroyed version",
         ));
     }
     // Check-and-set rejects the rollback if another client wrote in the meantime.
     let body = version_body(parse(&old)?.data.get(), Some(current));
-    let answer = location.write("data", &body).await?;
-    written(
+    let response = location.write("data", &body).await?;
+    print_write_response(
         &args.path,
         &location,
-        &answer.data,
-        answer.warnings,
+        &response.data,
+        response.warnings,
         context,
     )
 }

@@ -66,8 +66,8 @@ impl SetArgs {
             body.insert("delete_version_after".into(), json!(after.as_secs()));
         }
         let mut custom = Map::new();
-        for word in &self.custom_metadata {
-            let (key, value) = word.split_once('=').ok_or_else(|| {
+        for entry in &self.custom_metadata {
+            let (key, value) = entry.split_once('=').ok_or_else(|| {
                 Failure::local("Error: -custom-metadata must have the form key=value")
             })?;
             custom.insert(key.to_owned(), json!(value));
@@ -95,10 +95,10 @@ pub(super) async fn run(
         }
         MetadataCommand::Put(args) => {
             let body = args.body()?;
-            let location = args.path.find(context).await?;
-            location.versioned()?;
+            let location = args.path.resolve(context).await?;
+            location.require_versioned()?;
             let response = location.write("metadata", &body).await?;
-            done(
+            print_success(
                 &args.path,
                 &location.path("metadata"),
                 &response.warnings,
@@ -107,10 +107,10 @@ pub(super) async fn run(
         }
         MetadataCommand::Patch(args) => {
             let body = args.body()?;
-            let location = args.path.find(context).await?;
-            location.versioned()?;
+            let location = args.path.resolve(context).await?;
+            location.require_versioned()?;
             let response = location.patch("metadata", &body).await?;
-            done(
+            print_success(
                 &args.path,
                 &location.path("metadata"),
                 &response.warnings,
@@ -118,29 +118,29 @@ pub(super) async fn run(
             )
         }
         MetadataCommand::Delete(args) => {
-            let location = args.find(context).await?;
-            location.versioned()?;
+            let location = args.resolve(context).await?;
+            location.require_versioned()?;
             let response = location.delete("metadata").await?;
             let path = location.path("metadata");
-            let told = format!("Success! Data deleted (if it existed) at: {path}");
-            context.success(&args.common, &told, &response.warnings)
+            let message = format!("Success! Data deleted (if it existed) at: {path}");
+            context.success(&args.common, &message, &response.warnings)
         }
     }
 }
 
-fn done(
+fn print_success(
     args: &PathArgs,
     path: &str,
     warnings: &[String],
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let told = format!("Success! Data written to: {path}");
-    context.success(&args.common, &told, warnings)
+    let message = format!("Success! Data written to: {path}");
+    context.success(&args.common, &message, warnings)
 }
 
 async fn get(args: PathArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let location = args.find(context).await?;
-    location.versioned()?;
+    let location = args.resolve(context).await?;
+    location.require_versioned()?;
     let read = location
         .client
         .read(&location.path("metadata"), b"")

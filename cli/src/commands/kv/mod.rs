@@ -11,7 +11,7 @@ use tenure_client::{Client, proto};
 
 use super::{
     CommonArgs, Context,
-    list::{self, Levels},
+    list::{self, ListDepth},
     new_request_id,
 };
 use crate::{
@@ -86,21 +86,21 @@ struct SecretLocation {
 }
 
 impl PathArgs {
-    async fn find(&self, context: &mut Context<'_>) -> Result<SecretLocation, Failure> {
+    async fn resolve(&self, context: &mut Context<'_>) -> Result<SecretLocation, Failure> {
         let client = context.client(&self.common)?;
         let name = self.path.trim_matches('/');
-        let whole = match &self.mount {
+        let full_path = match &self.mount {
             Some(mount) if name.is_empty() => mount.trim_matches('/').to_owned(),
             Some(mount) => format!("{}/{name}", mount.trim_matches('/')),
             None => name.to_owned(),
         };
         let found = client
             .without_wrapping()
-            .get_mount(&whole)
+            .get_mount(&full_path)
             .await
             .map_err(|error| Failure::call("looking up the mount", &error))?;
         let mount = found.path.trim_end_matches('/');
-        let name = whole.strip_prefix(mount).unwrap_or(&whole);
+        let name = full_path.strip_prefix(mount).unwrap_or(&full_path);
         Ok(SecretLocation {
             client,
             mount: mount.to_owned(),
@@ -121,7 +121,7 @@ impl SecretLocation {
     }
 
     /// Fails unless the engine is version 2.
-    fn versioned(&self) -> Result<(), Failure> {
+    fn require_versioned(&self) -> Result<(), Failure> {
         match self.versioned {
             true => Ok(()),
             false => Err(Failure::local(
@@ -162,8 +162,8 @@ pub(crate) async fn run(command: KvCommand, context: &mut Context<'_>) -> Result
         KvCommand::Get(args) => get::run(args, context).await,
         KvCommand::Put(args) => put::put(args, context).await,
         KvCommand::Patch(args) => put::patch(args, context).await,
-        KvCommand::List(args) => names(Levels::One, args, context).await,
-        KvCommand::Scan(args) => names(Levels::All, args, context).await,
+        KvCommand::List(args) => list_keys(ListDepth::Children, args, context).await,
+        KvCommand::Scan(args) => list_keys(ListDepth::Recursive, args, context).await,
         KvCommand::Delete(args) => versions::delete(args, context).await,
         KvCommand::Undelete(args) => versions::run("undelete", args, context).await,
         KvCommand::Destroy(args) => versions::run("destroy", args, context).await,
@@ -173,10 +173,14 @@ pub(crate) async fn run(command: KvCommand, context: &mut Context<'_>) -> Result
     }
 }
 
-async fn names(levels: Levels, args: PathArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let location = args.find(context).await?;
+async fn list_keys(
+    depth: ListDepth,
+    args: PathArgs,
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
+    let location = args.resolve(context).await?;
     let path = location.path("metadata");
-    list::show(levels, &location.client, &path, &args.common, context).await
+    list::show(depth, &location.client, &path, &args.common, context).await
 }
 
 async fn enable_versioning(args: MountArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
@@ -190,8 +194,8 @@ async fn enable_versioning(args: MountArgs, context: &mut Context<'_>) -> Result
         })
         .await;
     tuned.map_err(|error| Failure::call("tuning secrets engine", &error))?;
-    let told = format!("Success! Tuned the secrets engine at: {path}/");
-    context.console.line(&told)?;
+    let message = format!("Success! Tuned the secrets engine at: {path}/");
+    context.console.line(&message)?;
     Ok(code::OK)
 }
 
@@ -203,7 +207,7 @@ fn version_body(data: &str, cas: Option<u64>) -> String {
 }
 
 /// Prints the response to a write: the new version's metadata, or a success message.
-fn written(
+fn print_write_response(
     args: &PathArgs,
     location: &SecretLocation,
     data: &[u8],
@@ -211,8 +215,8 @@ fn written(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     if data.is_empty() {
-        let told = format!("Success! Data written to: {}", location.path("data"));
-        return context.success(&args.common, &told, &warnings);
+        let message = format!("Success! Data written to: {}", location.path("data"));
+        return context.success(&args.common, &message, &warnings);
     }
     let report = data_report(data, None, warnings, location.client.last_request_id())?;
     args.common

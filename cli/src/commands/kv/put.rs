@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{super::Context, PathArgs, version_body, written};
+use super::{super::Context, PathArgs, print_write_response, version_body};
 use crate::{data_input, failure::Failure};
 
 /// Flags of `tenure kv put` and `tenure kv patch`.
@@ -28,34 +28,34 @@ impl PutArgs {
 
 pub(super) async fn put(args: PutArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let fields = args.fields().await?;
-    let location = args.path.find(context).await?;
+    let location = args.path.resolve(context).await?;
     if args.cas.is_some() {
-        location.versioned()?;
+        location.require_versioned()?;
     }
     let body = match location.versioned {
         true => version_body(&fields, args.cas),
         false => fields,
     };
-    let answer = location.write("data", &body).await?;
-    written(
+    let response = location.write("data", &body).await?;
+    print_write_response(
         &args.path,
         &location,
-        &answer.data,
-        answer.warnings,
+        &response.data,
+        response.warnings,
         context,
     )
 }
 
 pub(super) async fn patch(args: PutArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let body = version_body(&args.fields().await?, args.cas);
-    let location = args.path.find(context).await?;
-    location.versioned()?;
-    let answer = location.patch("data", &body).await?;
-    written(
+    let location = args.path.resolve(context).await?;
+    location.require_versioned()?;
+    let response = location.patch("data", &body).await?;
+    print_write_response(
         &args.path,
         &location,
-        &answer.data,
-        answer.warnings,
+        &response.data,
+        response.warnings,
         context,
     )
 }

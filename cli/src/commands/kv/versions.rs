@@ -33,11 +33,11 @@ pub(super) async fn delete(args: DeleteArgs, context: &mut Context<'_>) -> Resul
         let DeleteArgs { versions, path } = args;
         return run("delete", VersionsArgs { versions, path }, context).await;
     }
-    let location = args.path.find(context).await?;
+    let location = args.path.resolve(context).await?;
     let response = location.delete("data").await?;
     let path = location.path("data");
-    let told = format!("Success! Data deleted (if it existed) at: {path}");
-    context.success(&args.path.common, &told, &response.warnings)
+    let message = format!("Success! Data deleted (if it existed) at: {path}");
+    context.success(&args.path.common, &message, &response.warnings)
 }
 
 pub(super) async fn run(
@@ -45,11 +45,11 @@ pub(super) async fn run(
     args: VersionsArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let location = args.path.find(context).await?;
-    location.versioned()?;
+    let location = args.path.resolve(context).await?;
+    location.require_versioned()?;
     let response = location
         .write(part, &json!({"versions": args.versions}).to_string())
         .await?;
-    let told = format!("Success! Data written to: {}", location.path(part));
-    context.success(&args.path.common, &told, &response.warnings)
+    let message = format!("Success! Data written to: {}", location.path(part));
+    context.success(&args.path.common, &message, &response.warnings)
 }

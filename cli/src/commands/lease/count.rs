@@ -5,7 +5,7 @@ use tenure_client::proto::CountLeasesBy;
 
 use super::{
     super::{CommonArgs, Context},
-    path,
+    trim_slashes,
 };
 use crate::{
     failure::{Failure, code},
@@ -21,7 +21,7 @@ pub(crate) struct CountArgs {
 
     /// Also print counts per group, largest first
     #[arg(long, value_enum, value_name = "token|path|role")]
-    by: Option<By>,
+    by: Option<GroupBy>,
 
     /// Number of groups to print with -by
     #[arg(long, default_value_t = 10, requires = "by")]
@@ -33,7 +33,7 @@ pub(crate) struct CountArgs {
 
 /// The grouping of lease counts.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum By {
+enum GroupBy {
     /// The token that owns the lease
     Token,
     /// The next path segment after the prefix
@@ -46,12 +46,12 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
     let client = context.client(&args.common)?;
     let by = match args.by {
         None => CountLeasesBy::Unspecified,
-        Some(By::Token) => CountLeasesBy::Token,
-        Some(By::Path) => CountLeasesBy::Path,
-        Some(By::Role) => CountLeasesBy::Role,
+        Some(GroupBy::Token) => CountLeasesBy::Token,
+        Some(GroupBy::Path) => CountLeasesBy::Path,
+        Some(GroupBy::Role) => CountLeasesBy::Role,
     };
     let mut total = client
-        .count_leases_with_response(path(&args.prefix), by)
+        .count_leases_with_response(trim_slashes(&args.prefix), by)
         .await
         .map_err(|error| Failure::call("counting leases", &error))?;
     total.groups.truncate(args.top);

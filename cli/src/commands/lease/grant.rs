@@ -7,7 +7,7 @@ use tenure_client::proto::GrantLeaseRequest;
 
 use super::{
     super::{CommonArgs, Context, new_request_id},
-    path,
+    trim_slashes,
 };
 use crate::{
     duration,
@@ -51,7 +51,7 @@ pub(crate) async fn run(args: GrantArgs, context: &mut Context<'_>) -> Result<u8
     };
     let client = context.client(&args.common)?;
     let request = GrantLeaseRequest {
-        path: path(&args.path).to_owned(),
+        path: trim_slashes(&args.path).to_owned(),
         payload,
         ttl: args
             .ttl

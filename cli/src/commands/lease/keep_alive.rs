@@ -10,7 +10,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 use tenure_client::{ErrorKind, Renewable, RenewalEvent, Renewer};
 
-use super::{super::Context, path};
+use super::{super::Context, trim_slashes};
 use crate::{
     connection::ConnectionArgs,
     duration,
@@ -63,48 +63,50 @@ pub(crate) async fn run(args: KeepAliveArgs, context: &mut Context<'_>) -> Resul
     if args.and_token {
         renewer = renewer.and_token(increment);
     }
-    let mut left: BTreeSet<Renewable> = args
+    let mut remaining: BTreeSet<Renewable> = args
         .and_token
         .then_some(Renewable::Token)
         .into_iter()
         .collect();
     for id in ids {
         renewer
-            .keep(id.clone(), increment)
+            .add_lease(id.clone(), increment)
             .map_err(|error| Failure::local(format!("Error: {error}")))?;
-        left.insert(Renewable::Lease(id));
+        remaining.insert(Renewable::Lease(id));
     }
-    keep(&renewer, left, format, context).await
+    print_events(&renewer, remaining, format, context).await
 }
 
 /// Prints renewal events until nothing remains to be renewed.
-async fn keep(
+async fn print_events(
     renewer: &Renewer,
-    mut left: BTreeSet<Renewable>,
+    mut remaining: BTreeSet<Renewable>,
     format: Format,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let (began, mut answered) = (Instant::now(), false);
-    while !left.is_empty() {
-        let (kept, news) = renewer.next().await;
-        match &news {
+    let (started, mut has_response) = (Instant::now(), false);
+    while !remaining.is_empty() {
+        let (target, renewal) = renewer.next().await;
+        match &renewal {
             RenewalEvent::Failing { error, .. }
-                if !answered && error.kind() != ErrorKind::Server =>
+                if !has_response && error.kind() != ErrorKind::Server =>
             {
-                if is_misconfigured(error.kind(), began.elapsed()) {
+                if is_misconfigured(error.kind(), started.elapsed()) {
                     return Err(Failure::call("renewing", error));
                 }
-                show(&kept, &news, format, context)?;
+                print_event(&target, &renewal, format, context)?;
                 continue;
             }
-            RenewalEvent::Gone { .. } => drop(left.remove(&kept)),
-            RenewalEvent::NotRenewable { ends_at: None } => drop(left.remove(&kept)),
+            RenewalEvent::Gone { .. } => drop(remaining.remove(&target)),
+            RenewalEvent::NotRenewable { ends_at: None } => drop(remaining.remove(&target)),
             _ => {}
         }
-        answered = true;
-        show(&kept, &news, format, context)?;
+        has_response = true;
+        print_event(&target, &renewal, format, context)?;
     }
-    Err(Failure::nothing("No leases or tokens remain to be renewed"))
+    Err(Failure::not_found(
+        "No leases or tokens remain to be renewed",
+    ))
 }
 
 /// Returns whether a failure before the first response points to a wrong address or certificate.
@@ -113,13 +115,13 @@ fn is_misconfigured(kind: ErrorKind, waited: Duration) -> bool {
     !matches!(kind, ErrorKind::Transport | ErrorKind::Deadline) || waited >= FIRST_RESPONSE_WITHIN
 }
 
-fn show(
-    kept: &Renewable,
-    news: &RenewalEvent,
+fn print_event(
+    target: &Renewable,
+    renewal: &RenewalEvent,
     format: Format,
     context: &mut Context<'_>,
 ) -> Result<(), Failure> {
-    let (event, ends_at, detail) = match news {
+    let (event, ends_at, detail) = match renewal {
         RenewalEvent::Renewed { ends_at, warnings } => {
             ("renewed", Some(*ends_at), warnings.join("; "))
         }
@@ -133,33 +135,33 @@ fn show(
         _ => return Ok(()),
     };
     let seconds = ends_at.map(|end| end.saturating_duration_since(Instant::now()).as_secs());
-    let (what, id) = match kept {
+    let (subject_key, id) = match target {
         Renewable::Token => ("token", "your token"),
         Renewable::NamedToken(name) => ("token", name.as_str()),
         Renewable::Lease(id) => ("lease_id", id.as_str()),
     };
     let mut fields = Map::new();
     fields.insert("event".to_owned(), json!(event.replace(' ', "_")));
-    let subject = match kept {
+    let subject = match target {
         Renewable::Token => Value::from("self"),
         Renewable::NamedToken(name) | Renewable::Lease(name) => json!(name),
     };
-    fields.insert(what.to_owned(), subject);
+    fields.insert(subject_key.to_owned(), subject);
     if let Some(seconds) = seconds {
         fields.insert("ttl".to_owned(), json!(seconds));
     }
     if !detail.is_empty() {
         fields.insert("detail".to_owned(), json!(detail));
     }
-    let mut words = format!("{event}  {id}");
+    let mut line = format!("{event}  {id}");
     if let Some(seconds) = seconds {
-        let left = duration::show(i64::try_from(seconds).unwrap_or(i64::MAX));
-        words.push_str(&format!("  ends in {left}"));
+        let remaining = duration::format_seconds(i64::try_from(seconds).unwrap_or(i64::MAX));
+        line.push_str(&format!("  ends in {remaining}"));
     }
     if !detail.is_empty() {
-        words.push_str(&format!("  ({detail})"));
+        line.push_str(&format!("  ({detail})"));
     }
-    show_line(format, &words, &fields, context.console)
+    show_line(format, &line, &fields, context.console)
 }
 
 /// Returns the distinct lease IDs from the arguments and standard input.
@@ -167,7 +169,7 @@ async fn ids(arguments: &[String]) -> Result<BTreeSet<String>, Failure> {
     let mut ids = BTreeSet::new();
     for argument in arguments {
         if argument != "-" {
-            ids.insert(path(argument).to_owned());
+            ids.insert(trim_slashes(argument).to_owned());
             continue;
         }
         if io::stdin().is_terminal() {
@@ -188,7 +190,10 @@ async fn ids(arguments: &[String]) -> Result<BTreeSet<String>, Failure> {
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(|error| Failure::local(format!("Error reading standard input: {error}")))?;
-        ids.extend(text.split_whitespace().map(|id| path(id).to_owned()));
+        ids.extend(
+            text.split_whitespace()
+                .map(|id| trim_slashes(id).to_owned()),
+        );
     }
     Ok(ids)
 }

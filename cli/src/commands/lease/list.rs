@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::{
     super::{CommonArgs, Context},
-    path,
+    trim_slashes,
 };
 use crate::{
     failure::{Failure, code},
@@ -40,7 +40,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     let client = context.client(&args.common)?;
     let (mut leases, mut page_token) = (Vec::new(), String::new());
     let more = loop {
-        let prefix = path(&args.prefix);
+        let prefix = trim_slashes(&args.prefix);
         let page = match args.readable {
             false => client.list_leases(prefix, PAGE_ROWS, &page_token).await,
             true => {
@@ -54,25 +54,25 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         }
         leases.extend(page.leases);
         page_token = page.next_page_token;
-        let over = leases.len() > args.limit.get();
-        if page_token.is_empty() || over {
-            break over || !page_token.is_empty();
+        let over_limit = leases.len() > args.limit.get();
+        if page_token.is_empty() || over_limit {
+            break over_limit || !page_token.is_empty();
         }
     };
     leases.truncate(args.limit.get());
     if leases.is_empty() {
         // As in Vault, an empty list prints a message and exits with 2.
-        return Err(Failure::nothing("No leases found"));
+        return Err(Failure::not_found("No leases found"));
     }
     args.common
         .output
         .show(&leases_report(&leases), context.env, context.console)?;
     if more {
-        let told = format!(
+        let message = format!(
             "More leases exist: the output was truncated at -limit={}",
             args.limit
         );
-        context.console.error(&told);
+        context.console.error(&message);
     }
     Ok(code::OK)
 }

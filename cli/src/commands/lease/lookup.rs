@@ -26,7 +26,7 @@ pub(crate) struct LookupArgs {
 pub(crate) async fn run(args: LookupArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let lease = client
-        .lookup_lease(super::path(&args.id))
+        .lookup_lease(super::trim_slashes(&args.id))
         .await
         .map_err(|error| Failure::call("looking up lease", &error))?;
     if args.payload {

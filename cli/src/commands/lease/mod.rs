@@ -62,6 +62,6 @@ pub(crate) async fn run(command: LeaseCommand, context: &mut Context<'_>) -> Res
 }
 
 /// Strips leading and trailing slashes.
-fn path(text: &str) -> &str {
+fn trim_slashes(text: &str) -> &str {
     text.trim_matches('/')
 }

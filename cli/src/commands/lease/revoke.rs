@@ -3,7 +3,7 @@
 use clap::Args;
 use tenure_client::proto::RevokePrefixResponse;
 
-use super::{super::Context, path};
+use super::{super::Context, trim_slashes};
 use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},
@@ -36,7 +36,7 @@ pub(crate) struct RevokeArgs {
 
 pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = args.connection.client(context.env, context.console)?;
-    let target = path(&args.id);
+    let target = trim_slashes(&args.id);
     if !args.prefix {
         let revoked = client.revoke_lease(target).await;
         revoked.map_err(|error| Failure::call("revoking lease", &error))?;

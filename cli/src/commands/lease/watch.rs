@@ -11,7 +11,7 @@ use tenure_client::{
 };
 use tokio::time::sleep;
 
-use super::{super::Context, path};
+use super::{super::Context, trim_slashes};
 use crate::{
     connection::ConnectionArgs,
     failure::Failure,
@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// The timeout for opening the watch.
-const OPENING: Duration = Duration::from_secs(5);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The delay before reopening an interrupted watch. It prevents a busy loop when a rate limit
 /// rejects the request immediately.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Flags of `tenure lease watch`.
 #[derive(Args, Clone, Debug)]
@@ -66,40 +66,40 @@ pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
     let format = args.lines.format(context.env)?;
     let client = args.connection.client(context.env, context.console)?;
     let request = WatchRequest {
-        prefix: path(&args.prefix).to_owned(),
+        prefix: trim_slashes(&args.prefix).to_owned(),
         accessor: args.accessor.clone(),
         start_revision: args.since,
         payloads: args.payloads,
         ..WatchRequest::default()
     };
-    let mut watch = client.with_deadline(OPENING).watch(request);
-    let (mut opened, mut lost) = (false, false);
+    let mut watch = client.with_deadline(OPEN_TIMEOUT).watch(request);
+    let (mut opened, mut interrupted) = (false, false);
     loop {
         match watch.next().await {
             Ok(message) => {
-                if std::mem::take(&mut lost) {
+                if std::mem::take(&mut interrupted) {
                     context.console.error("The watch has resumed.");
                 }
                 opened = true;
                 for event in &message.events {
-                    show(event, format, context)?;
+                    print_event(event, format, context)?;
                 }
             }
             // If the watch never opened, the address or the cluster is at fault, so do not retry.
             Err(error) if opened && error.is_transient() => {
-                if !std::mem::replace(&mut lost, true) {
-                    let told = format!("The watch was interrupted; retrying: {error}");
-                    context.console.error(&told);
+                if !std::mem::replace(&mut interrupted, true) {
+                    let notice = format!("The watch was interrupted; retrying: {error}");
+                    context.console.error(&notice);
                 }
-                sleep(AGAIN_AFTER).await;
+                sleep(RETRY_DELAY).await;
             }
-            Err(error) => return Err(ended(&error)),
+            Err(error) => return Err(watch_failure(&error)),
         }
     }
 }
 
 /// Converts the error that stopped a watch, adding recovery steps if events were compacted.
-fn ended(error: &Error) -> Failure {
+fn watch_failure(error: &Error) -> Failure {
     let failure = Failure::call("watching leases", error);
     if !error.is_compacted() {
         return failure;
@@ -115,7 +115,11 @@ fn ended(error: &Error) -> Failure {
     ))
 }
 
-fn show(event: &LeaseEvent, format: Format, context: &mut Context<'_>) -> Result<(), Failure> {
+fn print_event(
+    event: &LeaseEvent,
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<(), Failure> {
     let kind = match event.kind() {
         LeaseEventKind::Granted => "granted",
         LeaseEventKind::Renewed => "renewed",
@@ -123,21 +127,21 @@ fn show(event: &LeaseEvent, format: Format, context: &mut Context<'_>) -> Result
         LeaseEventKind::Revoked => "revoked",
         LeaseEventKind::Unspecified => "unknown",
     };
-    let (what, subject) = match &event.subject {
+    let (subject_key, subject) = match &event.subject {
         Some(Subject::LeaseId(id)) => ("lease_id", id.as_str()),
         Some(Subject::Prefix(prefix)) => ("prefix", prefix.as_str()),
         Some(Subject::TokenAccessor(accessor)) => ("token_accessor", accessor.as_str()),
         None => ("lease_id", ""),
     };
-    let moment = event.time.as_ref().map(time);
+    let timestamp = event.time.as_ref().map(time);
     let expires = event.expire_time.as_ref().map(time);
     let payload = event.payload.as_ref().map(|bytes| STANDARD.encode(bytes));
     let mut fields = Map::new();
     for (key, value) in [
         ("revision", json!(event.revision)),
-        ("time", json!(moment)),
+        ("time", json!(timestamp)),
         ("event", json!(kind)),
-        (what, json!(subject)),
+        (subject_key, json!(subject)),
         ("expire_time", json!(expires)),
         ("owner_accessor", json!(event.owner_accessor)),
         ("payload_base64", json!(payload)),
@@ -147,17 +151,17 @@ fn show(event: &LeaseEvent, format: Format, context: &mut Context<'_>) -> Result
             fields.insert(key.to_owned(), value);
         }
     }
-    let subject = match what {
+    let subject = match subject_key {
         "lease_id" => subject.to_owned(),
         "prefix" => format!("prefix {subject}"),
         _ => format!("token {subject}"),
     };
     let expires = expires.map_or(String::new(), |at| format!("  expires {at}"));
     let payload = payload.map_or(String::new(), |payload| format!("  payload {payload}"));
-    let words = format!(
+    let line = format!(
         "{}  {kind}  {subject}{expires}{payload}  (revision {})",
-        moment.unwrap_or_default(),
+        timestamp.unwrap_or_default(),
         event.revision
     );
-    show_line(format, &words, &fields, context.console)
+    show_line(format, &line, &fields, context.console)
 }

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use tenure_outbound::aws::{AwsKeys, keys::KeyFinder, login};
+use tenure_outbound::aws::{AwsKeys, keys::CredentialChain, login};
 
-use super::method::{Proof, parameters};
+use super::method::{LoginCredentials, parameters};
 use crate::failure::Failure;
 
 /// Output of `tenure auth help aws`.
@@ -28,7 +28,7 @@ Parameters:
                            see arguments, so prefer environment variables.";
 
 /// Returns a signed `GetCallerIdentity` request as login credentials.
-pub(super) async fn proof(words: &[String]) -> Result<Proof, Failure> {
+pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredentials, Failure> {
     let known = [
         "role",
         "header_value",
@@ -37,30 +37,30 @@ pub(super) async fn proof(words: &[String]) -> Result<Proof, Failure> {
         "aws_secret_access_key",
         "aws_security_token",
     ];
-    let given = parameters(words, &known)?;
-    let text = |name: &str| given.get(name).copied().unwrap_or_default();
-    let keys = keys(&given)
+    let params = parameters(arguments, &known)?;
+    let text = |name: &str| params.get(name).copied().unwrap_or_default();
+    let keys = keys(&params)
         .await
-        .map_err(|problem| Failure::local(format!("Error: {problem}")))?;
+        .map_err(|error| Failure::local(format!("Error: {error}")))?;
     let data = login(&keys, text("role"), text("region"), text("header_value"));
-    let data = data
-        .map_err(|problem| Failure::local(format!("Error signing the AWS request: {problem}")))?;
-    Ok(Proof {
+    let data =
+        data.map_err(|error| Failure::local(format!("Error signing the AWS request: {error}")))?;
+    Ok(LoginCredentials {
         path: "login".to_owned(),
         data,
     })
 }
 
 /// Returns the AWS credentials from the parameters, or else from the default credential chain.
-async fn keys(given: &BTreeMap<&str, &str>) -> Result<AwsKeys, String> {
-    let text = |name: &str| given.get(name).filter(|text| !text.is_empty());
+async fn keys(params: &BTreeMap<&str, &str>) -> Result<AwsKeys, String> {
+    let text = |name: &str| params.get(name).filter(|text| !text.is_empty());
     match (text("aws_access_key_id"), text("aws_secret_access_key")) {
         (Some(id), Some(secret)) => Ok(AwsKeys::new(
             id,
             secret,
             text("aws_security_token").copied(),
         )),
-        (None, None) => KeyFinder::default().find().await,
+        (None, None) => CredentialChain::default().find().await,
         _ => Err("aws_access_key_id and aws_secret_access_key must be used together".to_owned()),
     }
 }

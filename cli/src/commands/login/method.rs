@@ -29,7 +29,7 @@ pub(crate) enum Method {
 }
 
 /// A login request: the path relative to the mount, and the credentials as a JSON object.
-pub(super) struct Proof {
+pub(super) struct LoginCredentials {
     pub(super) path: String,
     pub(super) data: Zeroizing<Vec<u8>>,
 }
@@ -123,17 +123,17 @@ Parameters:
            Use token=- to read it from standard input, or token=@file.";
 
 /// The path at which Kubernetes mounts a pod's service account token, as an `@file` argument.
-const TOKEN_OF_POD: &str = "@/var/run/secrets/kubernetes.io/serviceaccount/token";
+const SERVICE_ACCOUNT_TOKEN: &str = "@/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// Parses `key=value` arguments. Each key must be in `known` and appear at most once.
 pub(super) fn parameters<'w>(
-    words: &'w [String],
+    arguments: &'w [String],
     known: &[&str],
 ) -> Result<BTreeMap<&'w str, &'w str>, Failure> {
     let mut found = BTreeMap::new();
-    for word in words {
+    for argument in arguments {
         // The argument may be a misplaced secret, so the error must not include it.
-        let pair = word
+        let pair = argument
             .split_once('=')
             .filter(|(key, _)| known.contains(key) && !found.contains_key(key));
         let Some((key, value)) = pair else {
@@ -148,14 +148,17 @@ pub(super) fn parameters<'w>(
 }
 
 /// Reads the token from a bare argument or `token=…`, or prompts for it.
-pub(super) async fn token(words: &[String], context: &mut Context<'_>) -> Result<Secret, Failure> {
-    let given = match words {
-        [word] if !word.contains('=') => Some(word.as_str()),
-        words => parameters(words, &["token"])?.get("token").copied(),
+pub(super) async fn token(
+    arguments: &[String],
+    context: &mut Context<'_>,
+) -> Result<Secret, Failure> {
+    let provided = match arguments {
+        [argument] if !argument.contains('=') => Some(argument.as_str()),
+        arguments => parameters(arguments, &["token"])?.get("token").copied(),
     };
-    match given {
-        Some(given) => {
-            let source = Source::parse(given, "Token")?;
+    match provided {
+        Some(provided) => {
+            let source = Source::parse(provided, "Token")?;
             source.read("Token", context.console).await
         }
         None => prompt("Token", context.console).await,
@@ -164,77 +167,92 @@ pub(super) async fn token(words: &[String], context: &mut Context<'_>) -> Result
 
 /// Builds a userpass login request.
 pub(super) async fn userpass(
-    words: &[String],
+    arguments: &[String],
     context: &mut Context<'_>,
-) -> Result<Proof, Failure> {
-    let given = parameters(words, &["username", "password"])?;
-    let name = given.get("username").filter(|name| !name.is_empty());
+) -> Result<LoginCredentials, Failure> {
+    let provided = parameters(arguments, &["username", "password"])?;
+    let name = provided.get("username").filter(|name| !name.is_empty());
     let Some(name) = name else {
         return Err(Failure::local("Error: username=NAME is required"));
     };
-    let source = given.get("password");
+    let source = provided.get("password");
     let source = source.map(|text| Source::parse(text, "Password"));
     let password = password(source.transpose()?, context.console).await?;
-    proof(format!("login/{name}"), &[("password", password.expose())])
+    credentials(format!("login/{name}"), &[("password", password.expose())])
 }
 
 /// Builds a Kubernetes login request, by default with this pod's service account token.
 pub(super) async fn kubernetes(
-    words: &[String],
+    arguments: &[String],
     context: &mut Context<'_>,
-) -> Result<Proof, Failure> {
-    let given = parameters(words, &["role", "jwt"])?;
-    let role = given.get("role").filter(|role| !role.is_empty());
+) -> Result<LoginCredentials, Failure> {
+    let provided = parameters(arguments, &["role", "jwt"])?;
+    let role = provided.get("role").filter(|role| !role.is_empty());
     let Some(role) = role else {
         return Err(Failure::local("Error: role=ROLE is required"));
     };
-    let what = "Service account token";
-    let source = Source::parse(given.get("jwt").copied().unwrap_or(TOKEN_OF_POD), what)?;
-    let jwt = source.read(what, context.console).await?;
-    proof(
+    let label = "Service account token";
+    let source = Source::parse(
+        provided
+            .get("jwt")
+            .copied()
+            .unwrap_or(SERVICE_ACCOUNT_TOKEN),
+        label,
+    )?;
+    let jwt = source.read(label, context.console).await?;
+    credentials(
         "login".to_owned(),
         &[("role", *role), ("jwt", jwt.expose())],
     )
 }
 
 /// Builds a GitHub login request.
-pub(super) async fn github(words: &[String], context: &mut Context<'_>) -> Result<Proof, Failure> {
-    let what = "GitHub token";
-    let given = parameters(words, &["token"])?;
-    let token = match (given.get("token"), context.env.setting("AUTH_GITHUB_TOKEN")) {
-        (Some(given), _) => {
-            Source::parse(given, what)?
-                .read(what, context.console)
+pub(super) async fn github(
+    arguments: &[String],
+    context: &mut Context<'_>,
+) -> Result<LoginCredentials, Failure> {
+    let label = "GitHub token";
+    let provided = parameters(arguments, &["token"])?;
+    let token = match (
+        provided.get("token"),
+        context.env.setting("AUTH_GITHUB_TOKEN"),
+    ) {
+        (Some(provided), _) => {
+            Source::parse(provided, label)?
+                .read(label, context.console)
                 .await?
         }
         (None, Some(token)) => Secret::new(token),
-        (None, None) => prompt(what, context.console).await?,
+        (None, None) => prompt(label, context.console).await?,
     };
-    proof("login".to_owned(), &[("token", token.expose())])
+    credentials("login".to_owned(), &[("token", token.expose())])
 }
 
 /// Builds a login request that writes `fields` to `path`.
-fn proof(path: String, fields: &[(&str, &str)]) -> Result<Proof, Failure> {
+fn credentials(path: String, fields: &[(&str, &str)]) -> Result<LoginCredentials, Failure> {
     let fields: BTreeMap<_, _> = fields.iter().copied().collect();
     let data = serde_json::to_vec(&fields);
     let data =
         data.map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
-    Ok(Proof {
+    Ok(LoginCredentials {
         path,
         data: Zeroizing::new(data),
     })
 }
 
 /// Builds an AppRole login request.
-pub(super) async fn approle(words: &[String], context: &mut Context<'_>) -> Result<Proof, Failure> {
-    let given = parameters(words, &["role_id", "secret_id"])?;
-    let role_id = given.get("role_id").filter(|id| !id.is_empty());
+pub(super) async fn approle(
+    arguments: &[String],
+    context: &mut Context<'_>,
+) -> Result<LoginCredentials, Failure> {
+    let provided = parameters(arguments, &["role_id", "secret_id"])?;
+    let role_id = provided.get("role_id").filter(|id| !id.is_empty());
     let role_id = role_id.ok_or_else(|| Failure::local("Error: role_id=ID is required"))?;
-    let what = "Secret ID";
-    let secret_id = match given.get("secret_id") {
+    let label = "Secret ID";
+    let secret_id = match provided.get("secret_id") {
         Some(text) => Some(
-            Source::parse(text, what)?
-                .read(what, context.console)
+            Source::parse(text, label)?
+                .read(label, context.console)
                 .await?,
         ),
         None => None,
@@ -244,7 +262,7 @@ pub(super) async fn approle(words: &[String], context: &mut Context<'_>) -> Resu
     let data = serde_json::to_vec(&data);
     let data =
         data.map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
-    Ok(Proof {
+    Ok(LoginCredentials {
         path: "login".to_owned(),
         data: Zeroizing::new(data),
     })

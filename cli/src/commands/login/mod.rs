@@ -71,7 +71,7 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
     if args.token_only {
         output.field = Some("token".to_owned());
     } else {
-        tell(stored.as_deref(), &output, context)?;
+        print_status(stored.as_deref(), &output, context)?;
     }
     let report = auth_report(auth, request_id);
     output.show(&report, context.env, context.console)?;
@@ -85,7 +85,7 @@ async fn log_in(
     context: &mut Context<'_>,
 ) -> Result<(Auth, Option<String>), Failure> {
     let failed = |error| Failure::call("authenticating", &error);
-    let proof = match method {
+    let credentials = match method {
         Method::Token => {
             let token = method::token(&args.words, context).await?;
             if args.token_only {
@@ -98,13 +98,13 @@ async fn log_in(
             let client = context.anonymous(&args.common)?;
             let client = client.with_token(token).map_err(failed)?;
             let found = client.lookup_self().await.map_err(failed)?;
-            return Ok((held(found), client.last_request_id()));
+            return Ok((auth_from_lookup(found), client.last_request_id()));
         }
         Method::Userpass => method::userpass(&args.words, context).await?,
         Method::Approle => method::approle(&args.words, context).await?,
         Method::Kubernetes => method::kubernetes(&args.words, context).await?,
         Method::Github => method::github(&args.words, context).await?,
-        Method::Aws => aws::proof(&args.words).await?,
+        Method::Aws => aws::signed_request(&args.words).await?,
     };
     let mut client = context.anonymous(&args.common)?;
     // Wrap only if the token is not stored: a stored token must be directly usable.
@@ -112,13 +112,16 @@ async fn log_in(
         client = context.wrapping(client, &args.common)?;
     }
     let mount = args.path.as_deref().unwrap_or(&args.method);
-    let path = format!("{}/{}", mount.trim_matches('/'), proof.path);
-    let login = client.login(&path, &proof.data).await.map_err(failed)?;
+    let path = format!("{}/{}", mount.trim_matches('/'), credentials.path);
+    let login = client
+        .login(&path, &credentials.data)
+        .await
+        .map_err(failed)?;
     Ok((login.auth, client.last_request_id()))
 }
 
 /// Converts the lookup of an existing token to a login response.
-fn held(token: TokenInfo) -> Auth {
+fn auth_from_lookup(token: TokenInfo) -> Auth {
     Auth {
         client_token: token.id,
         accessor: token.accessor,
@@ -149,19 +152,19 @@ fn store(auth: &Auth, context: &mut Context<'_>) -> Result<String, Failure> {
 }
 
 /// Prints the messages that precede the token table.
-fn tell(
+fn print_status(
     stored: Option<&str>,
     output: &OutputArgs,
     context: &mut Context<'_>,
 ) -> Result<(), Failure> {
     if stored.is_none() {
-        let told = "The token was not stored. Set TENURE_TOKEN to use it.\n";
-        context.console.error(told);
+        let message = "The token was not stored. Set TENURE_TOKEN to use it.\n";
+        context.console.error(message);
     }
     if output.field.is_some() || output.format(context.env)? != Format::Table {
         return Ok(());
     }
-    let told = match stored {
+    let message = match stored {
         Some(path) => format!(
             "Success! You are now authenticated. The token information displayed below is\n\
              already stored in {path}. You do NOT need to run \"tenure login\"\n\
@@ -169,5 +172,5 @@ fn tell(
         ),
         None => "Success! You are now authenticated.\n".to_owned(),
     };
-    context.console.line(&told)
+    context.console.line(&message)
 }

@@ -7,7 +7,7 @@ use tenure_client::proto::{MountConfig, MountRequest};
 
 use super::{
     super::{CommonArgs, Context, new_request_id, token_kind::TokenKind},
-    Kind, options, trimmed, wire,
+    Kind, options, to_proto_duration, trim_slashes,
 };
 use crate::{
     duration,
@@ -101,16 +101,16 @@ pub(super) async fn run(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let path = trimmed(args.path.as_deref().unwrap_or(&args.kind));
+    let path = trim_slashes(args.path.as_deref().unwrap_or(&args.kind));
     client
         .mount(MountRequest {
             path: kind.path(path),
             r#type: args.kind.clone(),
             description: args.description,
             config: Some(MountConfig {
-                default_lease_ttl: wire(args.default_lease_ttl),
-                max_lease_ttl: wire(args.max_lease_ttl),
-                token_type: TokenKind::wire(args.token_type),
+                default_lease_ttl: to_proto_duration(args.default_lease_ttl),
+                max_lease_ttl: to_proto_duration(args.max_lease_ttl),
+                token_type: TokenKind::to_proto(args.token_type),
             }),
             options: options(args.version, &args.options)?,
             request_id: new_request_id(),
@@ -130,7 +130,7 @@ pub(super) async fn run(
         Kind::Secrets => ("the ", kind.name()),
         Kind::Auth => ("", kind.name()),
     };
-    let told = format!("Success! Enabled {the}{} {name} at: {path}/", args.kind);
-    context.console.line(&told)?;
+    let message = format!("Success! Enabled {the}{} {name} at: {path}/", args.kind);
+    context.console.line(&message)?;
     Ok(code::OK)
 }

@@ -35,10 +35,10 @@ impl Kind {
     }
 
     /// Returns the full mount path. Users omit the `auth/` prefix of auth methods.
-    fn path(self, shown: &str) -> String {
+    fn path(self, relative: &str) -> String {
         match self {
-            Self::Secrets => shown.to_owned(),
-            Self::Auth => format!("{AUTH}{shown}"),
+            Self::Secrets => relative.to_owned(),
+            Self::Auth => format!("{AUTH}{relative}"),
         }
     }
 }
@@ -110,19 +110,19 @@ pub(crate) async fn run(
 }
 
 /// Strips leading and trailing slashes.
-fn trimmed(text: &str) -> &str {
+fn trim_slashes(text: &str) -> &str {
     text.trim_matches('/')
 }
 
-fn wire(duration: Option<Duration>) -> Option<proto::Duration> {
+fn to_proto_duration(duration: Option<Duration>) -> Option<proto::Duration> {
     duration.and_then(|duration| proto::Duration::try_from(duration).ok())
 }
 
 /// Parses `-options`, and adds `-version` as the `version` option.
-fn options(version: Option<u32>, words: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+fn options(version: Option<u32>, entries: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let mut options = BTreeMap::new();
-    for word in words {
-        let (key, value) = word
+    for entry in entries {
+        let (key, value) = entry
             .split_once('=')
             .ok_or_else(|| Failure::local("Error: -options must have the form key=value"))?;
         options.insert(key.to_owned(), value.to_owned());
@@ -135,14 +135,14 @@ fn options(version: Option<u32>, words: &[String]) -> Result<BTreeMap<String, St
 
 async fn disable(kind: Kind, args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let (path, name) = (trimmed(&args.path), kind.name());
+    let (path, name) = (trim_slashes(&args.path), kind.name());
     let unmounted = client
         .unmount(&kind.path(path))
         .await
         .map_err(|error| Failure::call(&format!("disabling {name}"), &error))?;
-    let told = format!("Success! Disabled the {name} (if it existed) at: {path}/");
+    let message = format!("Success! Disabled the {name} (if it existed) at: {path}/");
     print_warnings(&unmounted.warnings, context.console);
-    context.console.line(&told)?;
+    context.console.line(&message)?;
     Ok(code::OK)
 }
 
@@ -170,12 +170,16 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
 
 async fn remount(kind: Kind, args: MoveArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let (from, to, name) = (trimmed(&args.from), trimmed(&args.to), kind.name());
+    let (from, to, name) = (
+        trim_slashes(&args.from),
+        trim_slashes(&args.to),
+        kind.name(),
+    );
     client
         .remount(&kind.path(from), &kind.path(to))
         .await
         .map_err(|error| Failure::call(&format!("moving {name}"), &error))?;
-    let told = format!("Success! Moved {name} {from}/ to: {to}/");
-    context.console.line(&told)?;
+    let message = format!("Success! Moved {name} {from}/ to: {to}/");
+    context.console.line(&message)?;
     Ok(code::OK)
 }

@@ -7,7 +7,7 @@ use tenure_client::proto::{AuditKeys, Texts, TuneMountRequest, TuneTokensRequest
 
 use super::{
     super::{CommonArgs, Context, token_kind::TokenKind},
-    Kind, options, trimmed, wire,
+    Kind, options, to_proto_duration, trim_slashes,
 };
 use crate::{
     duration,
@@ -92,14 +92,14 @@ pub(super) async fn run(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let (path, name) = (trimmed(&args.path), kind.name());
+    let (path, name) = (trim_slashes(&args.path), kind.name());
     let request = TuneMountRequest {
         path: kind.path(path),
         description: args.description,
-        default_lease_ttl: wire(args.default_lease_ttl),
-        max_lease_ttl: wire(args.max_lease_ttl),
+        default_lease_ttl: to_proto_duration(args.default_lease_ttl),
+        max_lease_ttl: to_proto_duration(args.max_lease_ttl),
         options: options(args.version, &args.options)?,
-        token_type: TokenKind::wire(args.token_type),
+        token_type: TokenKind::to_proto(args.token_type),
         user_lockout_config: None,
         audit_non_hmac_request_keys: keys(args.audit_non_hmac_request_keys),
         audit_non_hmac_response_keys: keys(args.audit_non_hmac_response_keys),
@@ -113,36 +113,36 @@ pub(super) async fn run(
         allowed_response_headers: args.allowed_response_headers.map(|values| Texts { values }),
     };
     let tuned = match request.path == TOKEN {
-        true => client.tune_tokens(lifetimes(request)?).await,
+        true => client.tune_tokens(token_tune_request(request)?).await,
         false => client.tune_mount(request).await.map(drop),
     };
     tuned.map_err(|error| Failure::call(&format!("tuning {name}"), &error))?;
-    let told = format!("Success! Tuned the {name} at: {path}/");
-    context.console.line(&told)?;
+    let message = format!("Success! Tuned the {name} at: {path}/");
+    context.console.line(&message)?;
     Ok(code::OK)
 }
 
-fn keys(asked: Option<Vec<String>>) -> Option<AuditKeys> {
-    asked.map(|keys| AuditKeys { keys })
+fn keys(names: Option<Vec<String>>) -> Option<AuditKeys> {
+    names.map(|keys| AuditKeys { keys })
 }
 
 /// Converts a tune request for `token/`, which supports only the TTL settings.
-fn lifetimes(asked: TuneMountRequest) -> Result<TuneTokensRequest, Failure> {
-    let lifetimes = TuneTokensRequest {
-        default_lease_ttl: asked.default_lease_ttl,
-        max_lease_ttl: asked.max_lease_ttl,
+fn token_tune_request(request: TuneMountRequest) -> Result<TuneTokensRequest, Failure> {
+    let ttls = TuneTokensRequest {
+        default_lease_ttl: request.default_lease_ttl,
+        max_lease_ttl: request.max_lease_ttl,
     };
     let rest = TuneMountRequest {
         default_lease_ttl: None,
         max_lease_ttl: None,
-        ..asked
+        ..request
     };
-    let nothing = TuneMountRequest {
+    let empty = TuneMountRequest {
         path: TOKEN.to_owned(),
         ..TuneMountRequest::default()
     };
-    match rest == nothing {
-        true => Ok(lifetimes),
+    match rest == empty {
+        true => Ok(ttls),
         false => Err(Failure::local(
             "Error: token/ supports only -default-lease-ttl and -max-lease-ttl",
         )),

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The prompt's label.
-const WHAT: &str = "Unseal Key";
+const PROMPT_LABEL: &str = "Unseal Key";
 /// The label of the one-time password that encodes the token.
 const OTP: &str = "the one-time password";
 /// The length of a one-time password, which must equal the length of a token.
@@ -170,16 +170,16 @@ async fn update(
                      operator generate-root -init\"",
                 ));
             }
-            key_share::nonce_of(status.nonce)?
+            key_share::require_nonce(status.nonce)?
         }
     };
-    let share = key_share::read(args.key.as_deref(), WHAT, context).await?;
-    let answer = client.update_generate_root(&nonce, &share).await;
-    let answer = answer.map_err(|error| Failure::call("posting unseal key", &error))?;
-    let encoded = answer.complete.then_some(answer.encoded_token.as_str());
+    let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
+    let response = client.update_generate_root(&nonce, &share).await;
+    let response = response.map_err(|error| Failure::call("posting unseal key", &error))?;
+    let encoded = response.complete.then_some(response.encoded_token.as_str());
     show(
         args,
-        &answer.status.unwrap_or_default(),
+        &response.status.unwrap_or_default(),
         "",
         encoded,
         context,
@@ -212,8 +212,8 @@ fn new_otp() -> Result<Zeroizing<String>, Failure> {
                 Failure::local(format!("Error generating a one-time password: {error}"))
             })?;
         // 248 is 4 * 62. Discarding larger bytes avoids modulo bias.
-        let fair = bytes.iter().filter(|byte| **byte < 248);
-        let letters = fair.filter_map(|byte| ALPHABET.get(usize::from(byte % 62)));
+        let unbiased = bytes.iter().filter(|byte| **byte < 248);
+        let letters = unbiased.filter_map(|byte| ALPHABET.get(usize::from(byte % 62)));
         for letter in letters.take(OTP_CHARS - otp.len()) {
             otp.push(char::from(*letter));
         }
@@ -223,15 +223,18 @@ fn new_otp() -> Result<Zeroizing<String>, Failure> {
 
 /// Decodes the token by XORing it with the one-time password.
 fn decode(encoded: &str, otp: &Secret) -> Result<Zeroizing<String>, Failure> {
-    let bad = |why: &str| Failure::local(format!("Error decoding the root token: {why}"));
+    let decode_error =
+        |reason: &str| Failure::local(format!("Error decoding the root token: {reason}"));
     let bytes = STANDARD_NO_PAD.decode(encoded.trim_end_matches('='));
-    let bytes = Zeroizing::new(bytes.map_err(|_| bad("the encoded token is not valid base64"))?);
+    let bytes =
+        Zeroizing::new(bytes.map_err(|_| decode_error("the encoded token is not valid base64"))?);
     let otp = otp.expose().as_bytes();
     if otp.len() != bytes.len() {
-        return Err(bad("the one-time password has the wrong length"));
+        return Err(decode_error("the one-time password has the wrong length"));
     }
     let token: Vec<u8> = bytes.iter().zip(otp).map(|(a, b)| a ^ b).collect();
-    let token = String::from_utf8(token).map_err(|_| bad("the one-time password is incorrect"))?;
+    let token =
+        String::from_utf8(token).map_err(|_| decode_error("the one-time password is incorrect"))?;
     Ok(Zeroizing::new(token))
 }
 
@@ -285,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_encoded_is_decoded() {
+    fn encoded_token_round_trips() {
         let (token, otp) = ("hvs.0123456789abcdefghijklmn", new_otp().unwrap());
         assert_eq!((token.len(), otp.len()), (OTP_CHARS, OTP_CHARS));
         let mixed: Vec<u8> = token.bytes().zip(otp.bytes()).map(|(a, b)| a ^ b).collect();

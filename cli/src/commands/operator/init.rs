@@ -81,8 +81,8 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
     // them.
     args.common.output.format(context.env)?;
     // With auto-unseal, the server issues recovery keys instead of unseal keys.
-    let opens_itself = client.seal_status().await;
-    let opens_itself = opens_itself
+    let auto_unseal = client.seal_status().await;
+    let auto_unseal = auto_unseal
         .map_err(|error| Failure::call("initializing", &error))?
         .recovery_seal;
     let with_keys = InitRequest {
@@ -94,7 +94,7 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
         },
         ..InitRequest::default()
     };
-    let request = if opens_itself {
+    let request = if auto_unseal {
         InitRequest {
             recovery_shares: args.recovery_shares,
             recovery_threshold: args.recovery_threshold,
@@ -111,7 +111,7 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
         .init_with(request)
         .await
         .map_err(|error| Failure::call("initializing", &error))?;
-    let threshold = if opens_itself {
+    let threshold = if auto_unseal {
         args.recovery_threshold
     } else {
         args.key_threshold
@@ -132,12 +132,12 @@ async fn status(client: &tenure_client::Client, context: &mut Context<'_>) -> Re
         return Ok(code::OK);
     }
     context.console.line("Tenure is not initialized")?;
-    Ok(code::REFUSED)
+    Ok(code::REJECTED)
 }
 
 fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> {
     let count = |keys: &[_]| u32::try_from(keys.len()).unwrap_or(u32::MAX);
-    let threshold_of = |shares| if shares == 0 { 0 } else { threshold };
+    let threshold_for = |shares| if shares == 0 { 0 } else { threshold };
     let (unseal, recovery) = (count(&keys.shares), count(&keys.recovery_shares));
     let base64 =
         |keys: &[Zeroizing<Vec<u8>>]| keys.iter().map(|key| STANDARD.encode(key)).collect();
@@ -146,11 +146,11 @@ fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> 
         unseal_keys_b64: base64(&keys.shares),
         unseal_keys_hex: hex(&keys.shares),
         unseal_shares: unseal,
-        unseal_threshold: threshold_of(unseal),
+        unseal_threshold: threshold_for(unseal),
         recovery_keys_b64: base64(&keys.recovery_shares),
         recovery_keys_hex: hex(&keys.recovery_shares),
         recovery_keys_shares: recovery,
-        recovery_keys_threshold: threshold_of(recovery),
+        recovery_keys_threshold: threshold_for(recovery),
         root_token: keys.root_token.expose().to_owned(),
     };
     let table = text(&body);
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_are_shown_the_way_vault_shows_them() {
+    fn output_matches_vault() {
         let keys = InitKeys {
             shares: vec![vec![1, 2, 3].into(), vec![255].into()],
             root_token: Secret::new("hvs.x"),

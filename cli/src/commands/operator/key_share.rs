@@ -13,28 +13,28 @@ use crate::{
 /// Reads a key share from `source`, or prompts for it if there is none.
 pub(super) async fn read(
     source: Option<&str>,
-    what: &str,
+    label: &str,
     context: &mut Context<'_>,
 ) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let key = match source {
         Some(source) => {
-            let source = Source::parse(source, what)?;
-            source.read(what, context.console).await?
+            let source = Source::parse(source, label)?;
+            source.read(label, context.console).await?
         }
-        None => prompt(what, context.console).await?,
+        None => prompt(label, context.console).await?,
     };
     decode(&key)
 }
 
 /// Checks that a status response includes the nonce. A server that allows unauthenticated key
 /// operations returns it only to authorized callers.
-pub(super) fn nonce_of(shown: String) -> Result<String, Failure> {
-    if shown.is_empty() {
+pub(super) fn require_nonce(nonce: String) -> Result<String, Failure> {
+    if nonce.is_empty() {
         let message =
             "Error: the server does not reveal the nonce without a token; pass it with -nonce";
         return Err(Failure::local(message));
     }
-    Ok(shown)
+    Ok(nonce)
 }
 
 /// Decodes a key share from hex or base64. Hex is tried first, because a base64 share is very

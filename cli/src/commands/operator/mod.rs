@@ -12,7 +12,7 @@ mod raft;
 mod recover;
 mod rekey;
 mod rekey_backup;
-mod rekey_proof;
+mod rekey_verify;
 mod rotate;
 mod rotate_config;
 mod seal;

@@ -23,18 +23,18 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
         ));
     }
     let name = file.strip_prefix('@').unwrap_or(file);
-    let unreadable = |why: &dyn std::fmt::Display| {
-        Failure::local(format!("Error reading the PGP key {name:?}: {why}"))
+    let read_error = |reason: &dyn std::fmt::Display| {
+        Failure::local(format!("Error reading the PGP key {name:?}: {reason}"))
     };
     let mut bytes = Vec::new();
-    let opened = File::open(name).map_err(|error| unreadable(&error))?;
+    let opened = File::open(name).map_err(|error| read_error(&error))?;
     let read = opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
-    read.map_err(|error| unreadable(&error))?;
+    read.map_err(|error| read_error(&error))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(unreadable(&"the file exceeds 64 KiB"));
+        return Err(read_error(&"the file exceeds 64 KiB"));
     }
     if bytes.is_empty() {
-        return Err(unreadable(&"the file is empty"));
+        return Err(read_error(&"the file is empty"));
     }
     Ok(decode(bytes))
 }
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_read_is_said() {
+    fn missing_empty_and_keybase_keys_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         let name = path.display().to_string();

@@ -109,18 +109,18 @@ struct JoinTokenBody {
 
 async fn join_token(args: JoinTokenArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let client = context.client(&args.common)?;
-    let minted = client
+    let created = client
         .create_join_token(args.ttl.filter(|ttl| !ttl.is_zero()))
         .await
         .map_err(|error| Failure::call("creating join token", &error))?;
     let body = JoinTokenBody {
-        join_token: minted.token.expose().to_owned(),
-        expire_time: minted.expire_time.as_ref().map(time),
+        join_token: created.token.expose().to_owned(),
+        expire_time: created.expire_time.as_ref().map(time),
     };
-    let shown = body.expire_time.clone().unwrap_or_else(|| "n/a".to_owned());
+    let expiry = body.expire_time.clone().unwrap_or_else(|| "n/a".to_owned());
     let table = key_values(&[
         ("join_token".to_owned(), body.join_token.clone()),
-        ("expire_time".to_owned(), shown),
+        ("expire_time".to_owned(), expiry),
     ]);
     let report = Report::flat(table, body)?;
     args.common
@@ -215,7 +215,7 @@ fn peers_report(
             &rows,
         ),
         document: Envelope::data(body)
-            .with_life(0, &warnings)
+            .with_ttl_and_warnings(0, &warnings)
             .with_request_id(request_id),
         fields,
         warnings,
@@ -248,14 +248,14 @@ fn row(peer: &PeerBody) -> Vec<String> {
         (false, Some(_)) => "follower",
         (false, None) => "unreachable",
     };
-    let known = |value: Option<String>| value.unwrap_or_else(|| "n/a".to_owned());
+    let or_na = |value: Option<String>| value.unwrap_or_else(|| "n/a".to_owned());
     vec![
         peer.node_id.clone(),
         peer.address.clone(),
         state.to_owned(),
         peer.voter.to_string(),
-        known(peer.sealed.map(|sealed| sealed.to_string())),
-        known(peer.applied_index.map(|index| index.to_string())),
+        or_na(peer.sealed.map(|sealed| sealed.to_string())),
+        or_na(peer.applied_index.map(|index| index.to_string())),
     ]
 }
 

@@ -84,10 +84,13 @@ async fn is_confirmed(name: &str) -> Result<bool, Failure> {
              -yes to confirm. Nothing was changed.",
         ));
     }
-    let mut shown = io::stderr().lock();
-    let _ = write!(shown, "Type the name of this server ({name}) to continue: ");
-    let _ = shown.flush();
-    drop(shown);
+    let mut stderr = io::stderr().lock();
+    let _ = write!(
+        stderr,
+        "Type the name of this server ({name}) to continue: "
+    );
+    let _ = stderr.flush();
+    drop(stderr);
     let read = tokio::task::spawn_blocking(|| {
         let mut line = String::new();
         io::stdin().lock().read_line(&mut line).map(|_| line)

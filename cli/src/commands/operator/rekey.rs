@@ -13,7 +13,7 @@ use tenure_client::{
 use super::{
     super::{CommonArgs, Context},
     key_share, pgp_key, rekey_backup,
-    rekey_proof::{prove, show_proof},
+    rekey_verify::{show_verification, submit_verification},
 };
 use crate::{
     failure::{Failure, code},
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The prompt's label.
-pub(super) const WHAT: &str = "Key";
+pub(super) const PROMPT_LABEL: &str = "Key";
 
 /// Flags of `tenure operator rekey`.
 #[derive(Args, Clone, Debug)]
@@ -94,7 +94,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    pub(super) fn wire(self) -> RekeyTarget {
+    pub(super) fn to_proto(self) -> RekeyTarget {
         match self {
             Self::Barrier => RekeyTarget::Root,
             Self::Recovery => RekeyTarget::Recovery,
@@ -135,7 +135,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
     // Validate the format first: the keys are returned only once, and a later error would lose
     // them.
     args.common.output.format(context.env)?;
-    let target = args.target.wire();
+    let target = args.target.to_proto();
     if args.backup_retrieve {
         return rekey_backup::retrieve(&client, target, &args.common, context).await;
     }
@@ -143,7 +143,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
         return rekey_backup::delete(&client, target, context).await;
     }
     if args.init {
-        let (shares, threshold) = split(&args, &client).await?;
+        let (shares, threshold) = shares_and_threshold(&args, &client).await?;
         let request = StartRekeyRequest {
             target: target.into(),
             shares,
@@ -169,7 +169,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
         (true, _, true) => {
             let reset = client.reset_rekey_verification(target, nonce).await;
             let status = reset.map_err(|error| Failure::call("resetting verification", &error))?;
-            show_proof(&args, &status, false, context)
+            show_verification(&args, &status, false, context)
         }
         (_, true, false) => {
             let status = client.rekey_status(target).await;
@@ -179,17 +179,17 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
         (_, true, true) => {
             let status = client.rekey_verification(target).await;
             let status = status.map_err(|error| Failure::call("reading status", &error))?;
-            show_proof(&args, &status, false, context)
+            show_verification(&args, &status, false, context)
         }
-        (_, _, true) => prove(&args, &client, context).await,
+        (_, _, true) => submit_verification(&args, &client, context).await,
         (_, _, false) => update(&args, &client, context).await,
     }
 }
 
 /// Returns the number of shares and the threshold, applying the defaults.
-async fn split(args: &RekeyArgs, client: &Client) -> Result<(u32, u32), Failure> {
-    let is_asked = args.key_shares.is_some() || args.key_threshold.is_some();
-    if !is_asked && args.target == Target::Barrier {
+async fn shares_and_threshold(args: &RekeyArgs, client: &Client) -> Result<(u32, u32), Failure> {
+    let is_explicit = args.key_shares.is_some() || args.key_threshold.is_some();
+    if !is_explicit && args.target == Target::Barrier {
         let status = client.seal_status().await;
         let status = status.map_err(|error| Failure::call("initializing rekey", &error))?;
         if status.recovery_seal {
@@ -202,9 +202,9 @@ async fn split(args: &RekeyArgs, client: &Client) -> Result<(u32, u32), Failure>
     ))
 }
 
-pub(super) fn not_started(what: &str) -> Failure {
+pub(super) fn not_started(operation: &str) -> Failure {
     Failure::local(format!(
-        "Error: {what} is in progress. Start a rekey with \"tenure operator rekey -init\""
+        "Error: {operation} is in progress. Start a rekey with \"tenure operator rekey -init\""
     ))
 }
 
@@ -213,7 +213,7 @@ async fn update(
     client: &Client,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let target = args.target.wire();
+    let target = args.target.to_proto();
     let nonce = match &args.nonce {
         Some(nonce) => nonce.clone(),
         None => {
@@ -222,17 +222,17 @@ async fn update(
             if !status.started {
                 return Err(not_started("no rekey"));
             }
-            key_share::nonce_of(status.nonce)?
+            key_share::require_nonce(status.nonce)?
         }
     };
-    let share = key_share::read(args.key.as_deref(), WHAT, context).await?;
-    let answer = client.update_rekey(target, &nonce, &share).await;
-    let answer = answer.map_err(|error| Failure::call("posting rekey key", &error))?;
-    let status = answer.status.unwrap_or_default();
-    if !answer.complete {
+    let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
+    let response = client.update_rekey(target, &nonce, &share).await;
+    let response = response.map_err(|error| Failure::call("posting rekey key", &error))?;
+    let status = response.status.unwrap_or_default();
+    if !response.complete {
         return show_status(args, &status, context);
     }
-    if answer.in_doubt {
+    if response.in_doubt {
         context.console.error(
             "WARNING! The active node failed during the rekey, so the new keys may or may \
              not be in effect.\nKeep both the old and the new keys until one set has \
@@ -242,8 +242,8 @@ async fn update(
     let body = KeysBody {
         nonce: status.nonce,
         complete: true,
-        keys: answer.shares.iter().map(hex::encode).collect(),
-        keys_base64: answer
+        keys: response.shares.iter().map(hex::encode).collect(),
+        keys_base64: response
             .shares
             .iter()
             .map(|key| STANDARD.encode(key))

@@ -67,7 +67,7 @@ pub(crate) async fn run(args: RotateConfigArgs, context: &mut Context<'_>) -> Re
     };
     let interval = match body.interval {
         0 => "never".to_owned(),
-        seconds => duration::show(seconds),
+        seconds => duration::format_seconds(seconds),
     };
     let rows = [
         ("Enabled".to_owned(), body.enabled.to_string()),

@@ -105,39 +105,48 @@ async fn save_to(client: &Client, path: &Path) -> Result<Summary, Failure> {
     let failed = |error: std::io::Error| {
         Failure::local(format!("Error writing {}: {error}", path.display()))
     };
-    let call = |error: &_| Failure::call("saving the snapshot", error);
+    let request_failed = |error: &_| Failure::call("saving the snapshot", error);
     // Create the file first, so that an unwritable directory fails before the download starts.
-    let mut partial = Partial::create(path).map_err(failed)?;
-    let mut snapshot = client.save_snapshot().await.map_err(|e| call(&e))?;
+    let mut partial = PartialFile::create(path).map_err(failed)?;
+    let mut snapshot = client
+        .save_snapshot()
+        .await
+        .map_err(|e| request_failed(&e))?;
     let mut decoder = Decoder::default();
-    while let Some(piece) = snapshot.piece().await.map_err(|e| call(&e))? {
-        let piece = piece.as_ref();
-        follow(&mut decoder, piece).map_err(|error| not_one(path, &error))?;
-        partial.file.write_all(piece).map_err(failed)?;
+    while let Some(chunk) = snapshot
+        .next_chunk()
+        .await
+        .map_err(|e| request_failed(&e))?
+    {
+        let chunk = chunk.as_ref();
+        decode_chunk(&mut decoder, chunk).map_err(|error| invalid_snapshot(path, &error))?;
+        partial.file.write_all(chunk).map_err(failed)?;
     }
-    let summary = decoder.finish().map_err(|error| not_one(path, &error))?;
-    partial.keep(path).map_err(failed)?;
+    let summary = decoder
+        .finish()
+        .map_err(|error| invalid_snapshot(path, &error))?;
+    partial.persist(path).map_err(failed)?;
     Ok(summary)
 }
 
-fn follow(decoder: &mut Decoder, piece: &[u8]) -> Result<(), FormatError> {
-    decoder.push(piece);
-    while decoder.part()?.is_some() {}
+fn decode_chunk(decoder: &mut Decoder, chunk: &[u8]) -> Result<(), FormatError> {
+    decoder.push(chunk);
+    while decoder.next_frame()?.is_some() {}
     Ok(())
 }
 
-fn not_one(path: &Path, error: &FormatError) -> Failure {
+fn invalid_snapshot(path: &Path, error: &FormatError) -> Failure {
     Failure::local(format!("Error: {}: {error}", path.display()))
 }
 
 /// A temporary file that is deleted on drop unless it was persisted, so Ctrl-C leaves nothing
 /// behind.
-struct Partial {
+struct PartialFile {
     file: File,
     path: Option<PathBuf>,
 }
 
-impl Partial {
+impl PartialFile {
     fn create(target: &Path) -> std::io::Result<Self> {
         let random = RandomState::new().build_hasher().finish();
         let mut name = target.as_os_str().to_owned();
@@ -151,18 +160,18 @@ impl Partial {
         })
     }
 
-    fn keep(mut self, target: &Path) -> std::io::Result<()> {
+    fn persist(mut self, target: &Path) -> std::io::Result<()> {
         self.file.sync_all()?;
         if let Some(path) = &self.path {
             fs::rename(path, target)?;
         }
         self.path = None;
-        let folder = target.parent().filter(|it| !it.as_os_str().is_empty());
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+        let directory = target.parent().filter(|it| !it.as_os_str().is_empty());
+        File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
     }
 }
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         if let Some(path) = self.path.take() {
             // Best effort: `drop` cannot report an error.
@@ -182,7 +191,7 @@ struct RestoreBody {
 async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let client = context.client(&args.common)?;
     // Reject a corrupt or truncated file before uploading it.
-    summary_of(&args.file)?;
+    verify_file(&args.file)?;
     let path = args.file.clone();
     let restored = client
         .restore_snapshot(args.force, move || File::open(&path))
@@ -230,7 +239,7 @@ struct InspectBody {
 }
 
 fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let summary = summary_of(&args.file)?;
+    let summary = verify_file(&args.file)?;
     let body = InspectBody {
         cluster_id: hex::encode(&summary.cluster_id),
         revision: summary.revision,
@@ -244,7 +253,7 @@ fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure>
     let rows = [
         ("cluster_id", body.cluster_id.clone()),
         ("revision", body.revision.to_string()),
-        ("time", shown(body.time_ms)),
+        ("time", format_time_ms(body.time_ms)),
         ("version", body.version.clone()),
         ("cluster_version", body.cluster_version.to_string()),
         ("records", body.records.to_string()),
@@ -256,7 +265,7 @@ fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure>
     args.output.show(&report, context.env, context.console)
 }
 
-fn shown(ms: u64) -> String {
+fn format_time_ms(ms: u64) -> String {
     let nanos = i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0);
     time(&tenure_client::proto::Timestamp {
         seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
@@ -265,7 +274,7 @@ fn shown(ms: u64) -> String {
 }
 
 /// Verifies a snapshot file, saved by this CLI or by a Vault client, and returns its summary.
-fn summary_of(path: &Path) -> Result<Summary, Failure> {
+fn verify_file(path: &Path) -> Result<Summary, Failure> {
     let failed = |error: std::io::Error| {
         Failure::local(format!("Error reading {}: {error}", path.display()))
     };
@@ -279,12 +288,19 @@ fn summary_of(path: &Path) -> Result<Summary, Failure> {
             break;
         }
         unpacker.push(read);
-        while let Some(piece) = unpacker.piece().map_err(|error| not_one(path, &error))? {
-            follow(&mut decoder, &piece).map_err(|error| not_one(path, &error))?;
+        while let Some(chunk) = unpacker
+            .next_chunk()
+            .map_err(|error| invalid_snapshot(path, &error))?
+        {
+            decode_chunk(&mut decoder, &chunk).map_err(|error| invalid_snapshot(path, &error))?;
         }
     }
-    unpacker.finish().map_err(|error| not_one(path, &error))?;
-    decoder.finish().map_err(|error| not_one(path, &error))
+    unpacker
+        .finish()
+        .map_err(|error| invalid_snapshot(path, &error))?;
+    decoder
+        .finish()
+        .map_err(|error| invalid_snapshot(path, &error))
 }
 
 /// Flags of `tenure operator expiration resume`.

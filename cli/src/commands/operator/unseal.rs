@@ -9,7 +9,7 @@ use super::{
 use crate::failure::{Failure, code};
 
 /// The prompt's label.
-const WHAT: &str = "Unseal Key";
+const PROMPT_LABEL: &str = "Unseal Key";
 
 /// Flags of `tenure operator unseal`.
 #[derive(Args, Clone, Debug)]
@@ -28,13 +28,13 @@ pub(crate) struct UnsealArgs {
 
 pub(crate) async fn run(args: UnsealArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.anonymous(&args.common)?;
-    let answer = if args.reset {
+    let response = if args.reset {
         client.reset_unseal().await
     } else {
-        let share = key_share::read(args.key.as_deref(), WHAT, context).await?;
+        let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
         client.unseal(&share).await
     };
-    let status = answer.map_err(|error| Failure::call("unsealing", &error))?;
+    let status = response.map_err(|error| Failure::call("unsealing", &error))?;
     let report = seal_report(&status)?;
     args.common
         .output

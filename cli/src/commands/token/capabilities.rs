@@ -41,29 +41,31 @@ pub(crate) async fn run(
     mut args: CapabilitiesArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let is_said = args.token.is_some() || args.accessor.is_some();
-    if args.paths.len() > 1 && !is_said && args.paths.first().is_some_and(|word| is_token(word)) {
+    let has_subject = args.token.is_some() || args.accessor.is_some();
+    if args.paths.len() > 1 && !has_subject && args.paths.first().is_some_and(|word| is_token(word))
+    {
         args.token = Some(args.paths.remove(0));
     }
     let token = match &args.token {
         Some(argument) => Some(token_argument(argument, context).await?),
         None => None,
     };
-    let of = match (&token, &args.accessor) {
+    let subject = match (&token, &args.accessor) {
         (Some(token), _) => CapabilitiesOf::Token(token),
         (None, Some(accessor)) => CapabilitiesOf::Accessor(accessor),
         (None, None) => CapabilitiesOf::Caller,
     };
     let client = context.client(&args.common)?;
     let paths: Vec<&str> = args.paths.iter().map(String::as_str).collect();
-    let shown = match args.explain {
-        true => client.explain_capabilities(of, &paths).await,
-        false => client.capabilities(of, &paths).await,
+    let capabilities = match args.explain {
+        true => client.explain_capabilities(subject, &paths).await,
+        false => client.capabilities(subject, &paths).await,
     };
-    let shown = shown.map_err(|error| Failure::call("listing capabilities", &error))?;
+    let capabilities =
+        capabilities.map_err(|error| Failure::call("listing capabilities", &error))?;
     let report = match args.explain {
-        true => explained_report(&shown),
-        false => capabilities_report(&shown),
+        true => explained_report(&capabilities),
+        false => capabilities_report(&capabilities),
     };
     args.common
         .output
@@ -73,8 +75,8 @@ pub(crate) async fn run(
 
 /// Returns whether the first argument is a token, `-` or `@file` rather than a path. Every useful
 /// path contains a slash.
-fn is_token(word: &str) -> bool {
-    word.starts_with('@') || !word.contains('/')
+fn is_token(argument: &str) -> bool {
+    argument.starts_with('@') || !argument.contains('/')
 }
 
 #[cfg(test)]
@@ -82,12 +84,12 @@ mod tests {
     use super::is_token;
 
     #[test]
-    fn a_token_is_told_from_a_path() {
-        for word in ["hvs.abc", "root", "-", "@/run/token"] {
-            assert!(is_token(word), "{word}");
+    fn tokens_are_distinguished_from_paths() {
+        for argument in ["hvs.abc", "root", "-", "@/run/token"] {
+            assert!(is_token(argument), "{argument}");
         }
-        for word in ["sys/mounts", "secret/", "/a"] {
-            assert!(!is_token(word), "{word}");
+        for argument in ["sys/mounts", "secret/", "/a"] {
+            assert!(!is_token(argument), "{argument}");
         }
     }
 }

@@ -120,7 +120,7 @@ pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u
     let request = CreateTokenRequest {
         id: id.map(|id| id.expose().to_owned()),
         policies: args.policy,
-        meta: notes(args.metadata)?,
+        meta: metadata_map(args.metadata)?,
         display_name: args.display_name,
         num_uses: args.use_limit.filter(|limit| *limit > 0),
         no_parent: false,
@@ -129,9 +129,9 @@ pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u
         bound_cidrs: args.bound_cidr,
         no_default_policy: args.no_default_policy,
         renewable: args.renewable,
-        ttl: wire(args.ttl),
-        explicit_max_ttl: wire(args.explicit_max_ttl),
-        period: wire(args.period),
+        ttl: to_proto_duration(args.ttl),
+        explicit_max_ttl: to_proto_duration(args.explicit_max_ttl),
+        period: to_proto_duration(args.period),
         r#type: match args.r#type {
             None => TokenType::Unspecified,
             Some(Kind::Service) => TokenType::Service,
@@ -161,20 +161,20 @@ async fn create(client: &Client, request: CreateTokenRequest) -> Result<Auth, Er
         ..request.clone()
     });
     let is_denied = |error: &Error| error.code() == Code::PermissionDenied;
-    let made = client.create_token(request).await;
-    let (denied, request) = match (made, with_sudo) {
+    let result = client.create_token(request).await;
+    let (denied, request) = match (result, with_sudo) {
         (Err(denied), Some(request)) if is_denied(&denied) => (denied, request),
-        (made, _) => return made,
+        (result, _) => return result,
     };
     match client.create_token(request).await {
         // Report the first denial, because it names the narrower permission.
         Err(error) if is_denied(&error) => Err(denied),
-        made => made,
+        result => result,
     }
 }
 
 /// Converts a duration flag. As in Vault's CLI, 0 means unset.
-fn wire(duration: Option<Duration>) -> Option<tenure_client::proto::Duration> {
+fn to_proto_duration(duration: Option<Duration>) -> Option<tenure_client::proto::Duration> {
     duration
         .filter(|duration| !duration.is_zero())
         .and_then(|duration| tenure_client::proto::Duration::try_from(duration).ok())
@@ -187,15 +187,15 @@ fn key_value(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn notes(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, Failure> {
-    let mut notes = BTreeMap::new();
+fn metadata_map(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, Failure> {
+    let mut metadata = BTreeMap::new();
     for (key, value) in pairs {
-        if notes.contains_key(&key) {
+        if metadata.contains_key(&key) {
             return Err(Failure::local(format!(
                 "Error: duplicate -metadata key {key:?}"
             )));
         }
-        notes.insert(key, value);
+        metadata.insert(key, value);
     }
-    Ok(notes)
+    Ok(metadata)
 }

@@ -71,7 +71,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         let at = SystemTime::now().checked_add(within)?;
         Some(tenure_client::proto::Timestamp::from(at))
     });
-    let mut asked = ListAccessorsRequest {
+    let mut request = ListAccessorsRequest {
         page_size: PAGE_ROWS,
         page_token: String::new(),
         role: args.role,
@@ -83,28 +83,28 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     };
     let mut tokens = Vec::new();
     let more = loop {
-        let page = client.list_tokens(asked.clone()).await;
+        let page = client.list_tokens(request.clone()).await;
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
         tokens.extend(page.tokens);
-        asked.page_token = page.next_page_token;
-        let over = tokens.len() > args.limit.get();
-        if asked.page_token.is_empty() || over {
-            break over || !asked.page_token.is_empty();
+        request.page_token = page.next_page_token;
+        let over_limit = tokens.len() > args.limit.get();
+        if request.page_token.is_empty() || over_limit {
+            break over_limit || !request.page_token.is_empty();
         }
     };
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
         // As in Vault, an empty list prints a message and exits with 2.
-        return Err(Failure::nothing("No tokens found"));
+        return Err(Failure::not_found("No tokens found"));
     }
     let output = &args.common.output;
     output.show(&tokens_report(&tokens), context.env, context.console)?;
     if more {
-        let told = format!(
+        let message = format!(
             "More tokens exist: the output was truncated at -limit={}",
             args.limit
         );
-        context.console.error(&told);
+        context.console.error(&message);
     }
     Ok(code::OK)
 }

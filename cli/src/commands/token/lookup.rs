@@ -26,18 +26,18 @@ pub(crate) struct LookupArgs {
 }
 
 pub(crate) async fn run(args: LookupArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let accessor = args.accessor.of(args.target.as_deref())?;
+    let accessor = args.accessor.resolve(args.target.as_deref())?;
     let token = match (&args.target, accessor) {
         (Some(target), None) => Some(token_argument(target, context).await?),
         _ => None,
     };
     let client = context.client(&args.common)?;
-    let answer = match (accessor, &token) {
+    let response = match (accessor, &token) {
         (Some(accessor), _) => client.lookup_accessor(accessor).await,
         (None, Some(token)) => client.lookup_token(token).await,
         (None, None) => client.lookup_self().await,
     };
-    let found = answer.map_err(|error| Failure::call("looking up token", &error))?;
+    let found = response.map_err(|error| Failure::call("looking up token", &error))?;
     args.common.output.show(
         &token_report(&found, client.last_request_id()),
         context.env,

@@ -21,13 +21,13 @@ pub(crate) enum TokenCommand {
     /// Create a token, by default as a child of the current token
     Create(create::CreateArgs),
     /// Print information about a token
-    #[command(after_help = SECRETS)]
+    #[command(after_help = TOKEN_ARGUMENT_HELP)]
     Lookup(lookup::LookupArgs),
     /// Renew a token
-    #[command(after_help = SECRETS)]
+    #[command(after_help = TOKEN_ARGUMENT_HELP)]
     Renew(renew::RenewArgs),
     /// Revoke a token and its descendants
-    #[command(after_help = SECRETS)]
+    #[command(after_help = TOKEN_ARGUMENT_HELP)]
     Revoke(revoke::RevokeArgs),
     /// List the cluster's tokens with their origin, policies and TTL
     List(list::ListArgs),
@@ -37,12 +37,12 @@ pub(crate) enum TokenCommand {
     #[command(subcommand, arg_required_else_help = true)]
     Role(role::RoleCommand),
     /// Print a token's capabilities on one or more paths
-    #[command(after_help = SECRETS)]
+    #[command(after_help = TOKEN_ARGUMENT_HELP)]
     Capabilities(capabilities::CapabilitiesArgs),
 }
 
 /// Help text on passing a token.
-pub(super) const SECRETS: &str = "Passing a token as an argument prints a warning, because other users of this machine \
+pub(super) const TOKEN_ARGUMENT_HELP: &str = "Passing a token as an argument prints a warning, because other users of this machine \
      can see it. Use - to read it from standard input (or a hidden prompt on a terminal), or \
      @file to read it from a file. Accessors are not secret.";
 
@@ -78,7 +78,7 @@ struct AccessorArgs {
 
 impl AccessorArgs {
     /// Returns the accessor from either form, or `None` if the flag is not set.
-    fn of<'a>(&'a self, argument: Option<&'a str>) -> Result<Option<&'a str>, Failure> {
+    fn resolve<'a>(&'a self, argument: Option<&'a str>) -> Result<Option<&'a str>, Failure> {
         let accessor = match (self.accessor.as_deref(), argument) {
             (None | Some("false"), _) => return Ok(None),
             (Some("true"), argument) => argument,

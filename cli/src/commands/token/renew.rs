@@ -35,18 +35,18 @@ pub(crate) struct RenewArgs {
 
 pub(crate) async fn run(args: RenewArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let increment = args.increment.filter(|increment| !increment.is_zero());
-    let accessor = args.accessor.of(args.target.as_deref())?;
+    let accessor = args.accessor.resolve(args.target.as_deref())?;
     let token = match (&args.target, accessor) {
         (Some(target), None) => Some(token_argument(target, context).await?),
         _ => None,
     };
     let client = context.client(&args.common)?;
-    let answer = match (accessor, &token) {
+    let response = match (accessor, &token) {
         (Some(accessor), _) => client.renew_accessor(accessor, increment).await,
         (None, Some(token)) => client.renew_token(token, increment).await,
         (None, None) => client.renew_self(increment).await,
     };
-    let auth = answer.map_err(|error| Failure::call("renewing token", &error))?;
+    let auth = response.map_err(|error| Failure::call("renewing token", &error))?;
     args.common.output.show(
         &auth_report(auth, client.last_request_id()),
         context.env,

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The maximum delay of `-after`.
-const PAUSE_MAX: Duration = Duration::from_secs(3_600);
+const DELAY_MAX: Duration = Duration::from_secs(3_600);
 
 /// Revocation modes. Without one, the token's descendants are revoked too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -40,7 +40,7 @@ pub(crate) struct RevokeArgs {
 
     /// Wait this long (at most 1h) before revoking. Useful in shutdown hooks, while other processes
     /// still need the token
-    #[arg(long, value_name = "DURATION", value_parser = pause)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_delay)]
     after: Option<Duration>,
 
     /// Revocation mode. Default: revoke the token and all its descendants
@@ -51,10 +51,10 @@ pub(crate) struct RevokeArgs {
     connection: ConnectionArgs,
 }
 
-fn pause(text: &str) -> Result<Duration, String> {
-    let pause = duration::parse(text)?;
-    match pause <= PAUSE_MAX {
-        true => Ok(pause),
+fn parse_delay(text: &str) -> Result<Duration, String> {
+    let delay = duration::parse(text)?;
+    match delay <= DELAY_MAX {
+        true => Ok(delay),
         false => Err("must be at most 1h".to_owned()),
     }
 }
@@ -68,7 +68,7 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     let warnings = if args.revoke_self {
         let client = args.connection.client(context.env, context.console)?;
         client.revoke_self().await.map_err(|error| failed(&error))?
-    } else if let Some(accessor) = args.accessor.of(target)? {
+    } else if let Some(accessor) = args.accessor.resolve(target)? {
         let client = args.connection.client(context.env, context.console)?;
         let revoked = client.revoke_accessor(accessor).await;
         revoked.map_err(|error| failed(&error))?

@@ -118,7 +118,7 @@ pub(crate) async fn run(command: RoleCommand, context: &mut Context<'_>) -> Resu
 }
 
 /// Splits a comma-separated list.
-fn texts(text: Option<String>) -> Option<Texts> {
+fn split_list(text: Option<String>) -> Option<Texts> {
     let text = text?;
     let values = text
         .split(',')
@@ -129,7 +129,7 @@ fn texts(text: Option<String>) -> Option<Texts> {
     })
 }
 
-fn wire(duration: Option<Duration>) -> Option<tenure_client::proto::Duration> {
+fn to_proto_duration(duration: Option<Duration>) -> Option<tenure_client::proto::Duration> {
     duration.and_then(|duration| tenure_client::proto::Duration::try_from(duration).ok())
 }
 
@@ -137,24 +137,24 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
     let client = context.client(&args.common)?;
     let request = WriteTokenRoleRequest {
         name: args.name.clone(),
-        allowed_policies: texts(args.allowed_policies),
-        disallowed_policies: texts(args.disallowed_policies),
-        allowed_policies_glob: texts(args.allowed_policies_glob),
-        disallowed_policies_glob: texts(args.disallowed_policies_glob),
+        allowed_policies: split_list(args.allowed_policies),
+        disallowed_policies: split_list(args.disallowed_policies),
+        allowed_policies_glob: split_list(args.allowed_policies_glob),
+        disallowed_policies_glob: split_list(args.disallowed_policies_glob),
         orphan: args.orphan,
         renewable: args.renewable,
         path_suffix: args.path_suffix,
-        period: wire(args.period),
-        explicit_max_ttl: wire(args.explicit_max_ttl),
+        period: to_proto_duration(args.period),
+        explicit_max_ttl: to_proto_duration(args.explicit_max_ttl),
         num_uses: args.num_uses,
-        bound_cidrs: texts(args.bound_cidrs),
-        token_type: TokenKind::wire(args.r#type),
+        bound_cidrs: split_list(args.bound_cidrs),
+        token_type: TokenKind::to_proto(args.r#type),
         no_default_policy: args.no_default_policy,
     };
     let written = client.write_token_role(request).await;
     written.map_err(|error| Failure::call("writing token role", &error))?;
-    let told = format!("Success! Wrote token role: {}", args.name);
-    context.console.line(&told)?;
+    let message = format!("Success! Wrote token role: {}", args.name);
+    context.console.line(&message)?;
     Ok(code::OK)
 }
 
@@ -176,7 +176,7 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     let names = client.list_token_roles().await;
     let names = names.map_err(|error| Failure::call("listing token roles", &error))?;
     if names.is_empty() {
-        return Err(Failure::nothing("No token roles found"));
+        return Err(Failure::not_found("No token roles found"));
     }
     let output = &args.common.output;
     output.show(&names_report(&names), context.env, context.console)?;
@@ -187,7 +187,7 @@ async fn delete(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure
     let client = context.client(&args.common)?;
     let deleted = client.delete_token_role(&args.name).await;
     deleted.map_err(|error| Failure::call("deleting token role", &error))?;
-    let told = format!("Success! Deleted token role (if it existed): {}", args.name);
-    context.console.line(&told)?;
+    let message = format!("Success! Deleted token role (if it existed): {}", args.name);
+    context.console.line(&message)?;
     Ok(code::OK)
 }

@@ -34,43 +34,43 @@ pub(crate) struct TreeArgs {
 
 pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let mut asked = ListAccessorsRequest {
+    let mut request = ListAccessorsRequest {
         page_size: PAGE_ROWS,
         ancestor: args.accessor,
         ..ListAccessorsRequest::default()
     };
     let mut tokens = Vec::new();
     let more = loop {
-        let page = client.list_tokens(asked.clone()).await;
+        let page = client.list_tokens(request.clone()).await;
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
         tokens.extend(page.tokens);
-        asked.page_token = page.next_page_token;
-        let over = tokens.len() > args.limit.get();
-        if asked.page_token.is_empty() || over {
-            break over || !asked.page_token.is_empty();
+        request.page_token = page.next_page_token;
+        let over_limit = tokens.len() > args.limit.get();
+        if request.page_token.is_empty() || over_limit {
+            break over_limit || !request.page_token.is_empty();
         }
     };
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
-        return Err(Failure::nothing("No tokens found"));
+        return Err(Failure::not_found("No tokens found"));
     }
-    let report = tree_report(&in_order(tokens));
+    let report = tree_report(&depth_first(tokens));
     args.common
         .output
         .show(&report, context.env, context.console)?;
     if more {
-        let told = format!(
+        let message = format!(
             "More tokens exist: the output was truncated at -limit={}. Tokens whose parent \
              was omitted appear as roots",
             args.limit
         );
-        context.console.error(&told);
+        context.console.error(&message);
     }
     Ok(code::OK)
 }
 
 /// Returns the tokens and their depths in depth-first order, with older siblings first.
-fn in_order(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
+fn depth_first(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
     let known: BTreeSet<String> = tokens.iter().map(|token| token.accessor.clone()).collect();
     let mut children: BTreeMap<String, Vec<TokenSummary>> = BTreeMap::new();
     for token in tokens {
@@ -81,20 +81,21 @@ fn in_order(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
     for siblings in children.values_mut() {
         // Sort newest first, because `pop` takes from the end.
         siblings.sort_by(|a, b| {
-            let made = |token: &TokenSummary| token.creation_time.map(|at| (at.seconds, at.nanos));
-            (made(b), &b.accessor).cmp(&(made(a), &a.accessor))
+            let created_at =
+                |token: &TokenSummary| token.creation_time.map(|at| (at.seconds, at.nanos));
+            (created_at(b), &b.accessor).cmp(&(created_at(a), &a.accessor))
         });
     }
     let mut ordered = Vec::new();
-    let mut open = vec![children.remove("").unwrap_or_default()];
-    while let Some(siblings) = open.last_mut() {
+    let mut stack = vec![children.remove("").unwrap_or_default()];
+    while let Some(siblings) = stack.last_mut() {
         let Some(token) = siblings.pop() else {
-            open.pop();
+            stack.pop();
             continue;
         };
-        let below = children.remove(&token.accessor).unwrap_or_default();
-        ordered.push((open.len() - 1, token));
-        open.push(below);
+        let descendants = children.remove(&token.accessor).unwrap_or_default();
+        ordered.push((stack.len() - 1, token));
+        stack.push(descendants);
     }
     ordered
 }
@@ -106,24 +107,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_token_comes_behind_its_parent() {
+    fn each_token_follows_its_parent() {
         let token = |accessor: &str, parent: &str, seconds| TokenSummary {
             accessor: accessor.to_owned(),
             parent_accessor: parent.to_owned(),
             creation_time: Some(Timestamp { seconds, nanos: 0 }),
             ..TokenSummary::default()
         };
-        let ordered = in_order(vec![
+        let ordered = depth_first(vec![
             token("c", "a", 4),
             token("e", "gone", 5),
             token("d", "b", 3),
             token("b", "a", 2),
             token("a", "", 1),
         ]);
-        let shown: Vec<_> = ordered
+        let labels: Vec<_> = ordered
             .iter()
             .map(|(depth, token)| format!("{depth}{}", token.accessor))
             .collect();
-        assert_eq!(shown, ["0a", "1b", "2d", "1c", "0e"]);
+        assert_eq!(labels, ["0a", "1b", "2d", "1c", "0e"]);
     }
 }

@@ -7,16 +7,20 @@
 //! When a lease terminates, its credential is queued until the external system confirms the
 //! revocation. Nothing here calls that system.
 
-mod ending;
-mod making;
+mod issuance;
+mod revocation_queue;
 mod waiting;
 
-pub(crate) use ending::has_any;
-pub(super) use ending::queue;
-pub use ending::{EndResult, is_needed, next_connection, next_ended, settle};
-pub(super) use making::max_ttl;
-pub use making::{Made, NewCredential, abandon, confirm, issue, lend_until_its_end};
-pub use waiting::{EndOf, Pending, are_under, hurry, let_go, pending};
+pub(super) use issuance::max_ttl;
+pub use issuance::{CreationOutcome, NewCredential, abandon, confirm, grant_self_expiring, issue};
+pub(crate) use revocation_queue::mount_has_credentials;
+pub(super) use revocation_queue::queue;
+pub use revocation_queue::{
+    RevocationResult, connection_has_credentials, next_connection, next_due, record_results,
+};
+pub use waiting::{
+    PendingRevocations, RevocationTarget, any_under_prefix, force_delete, pending, retry_now,
+};
 
 use crate::{
     barrier::NameHash,
@@ -26,6 +30,6 @@ use crate::{
 
 /// Returns the key of a mount's named connection.
 pub fn connection_key(view: &View<'_>, mount: MountId, name: &str) -> ConnectionKey {
-    let name = view.barrier().name_hash(&NameHash::of_mount(&mount), name);
+    let name = view.barrier().name_hash(&NameHash::for_mount(&mount), name);
     ConnectionKey { mount, name }
 }

@@ -8,9 +8,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    state::{About, EventKind, Events},
+    state::{EventKind, EventSubject, Events},
     testing::cases,
-    token::{CreateRequest, Cursor, Progress, Target, clean_up},
+    token::{CreateRequest, TokenTarget, TreeCursor, TreeProgress, clean_up},
     types::{Ttl, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
 
@@ -19,20 +19,20 @@ const PATHS: [&str; 6] = ["a", "a/b", "a/b/c", "a/bb", "b", "b/a"];
 struct Token {
     id: TokenId,
     parent: Option<usize>,
-    ends: Option<UnixMillis>,
+    expires: Option<UnixMillis>,
     revoked: bool,
 }
 
 struct Lease {
     id: LeaseId,
     owner: usize,
-    ends: UnixMillis,
+    expires: UnixMillis,
     created: UnixMillis,
     revoked: bool,
 }
 
 struct Model {
-    world: TestCluster,
+    cluster: TestCluster,
     root: TokenId,
     tokens: Vec<Token>,
     leases: Vec<Lease>,
@@ -104,37 +104,42 @@ fn minutes(count: u64) -> Ttl {
 
 impl Model {
     fn new(seed: u64) -> Self {
-        let (world, root) = TestCluster::with_root(seed);
+        let (cluster, root) = TestCluster::with_root(seed);
         let first = Token {
             id: root.clone(),
             parent: None,
-            ends: None,
+            expires: None,
             revoked: false,
         };
         Self {
-            world,
+            cluster,
             root,
             tokens: vec![first],
             leases: Vec::new(),
         }
     }
 
-    fn token_lives(&self, token: usize) -> bool {
+    fn token_is_valid(&self, token: usize) -> bool {
         let token = &self.tokens[token];
         !token.revoked
-            && token.ends.is_none_or(|end| self.world.now < end)
-            && token.parent.is_none_or(|parent| self.token_lives(parent))
+            && token.expires.is_none_or(|end| self.cluster.now < end)
+            && token
+                .parent
+                .is_none_or(|parent| self.token_is_valid(parent))
     }
 
-    fn lives(&self, lease: usize) -> bool {
+    fn lease_is_valid(&self, lease: usize) -> bool {
         let lease = &self.leases[lease];
-        !lease.revoked && self.world.now < lease.ends && self.token_lives(lease.owner)
+        !lease.revoked && self.cluster.now < lease.expires && self.token_is_valid(lease.owner)
     }
 
     /// Returns the expected result code when token `by` operates on this lease.
     fn expected(&self, lease: usize, by: usize) -> &'static str {
-        let handles = by == 0 || by == self.leases[lease].owner;
-        match (self.token_lives(by), handles && self.lives(lease)) {
+        let may_manage = by == 0 || by == self.leases[lease].owner;
+        match (
+            self.token_is_valid(by),
+            may_manage && self.lease_is_valid(lease),
+        ) {
             (false, _) => "INVALID_TOKEN",
             (true, false) => "LEASE_NOT_FOUND",
             (true, true) => "OK",
@@ -149,17 +154,17 @@ impl Model {
                 if token == 0 {
                     return;
                 }
-                let target = Target::Id(self.tokens[token].id.clone());
+                let target = TokenTarget::Id(self.tokens[token].id.clone());
                 if matches!(step, Step::RevokeToken(_)) {
-                    self.world.revoke(&self.root, target).unwrap();
-                } else if self.world.revoke_orphan(&self.root, target).is_ok() {
+                    self.cluster.revoke(&self.root, target).unwrap();
+                } else if self.cluster.revoke_orphan(&self.root, target).is_ok() {
                     for child in self.tokens.iter_mut().filter(|t| !t.revoked) {
                         if child.parent == Some(token) {
                             child.parent = None;
                         }
                     }
                 } else {
-                    return assert!(!self.token_lives(token));
+                    return assert!(!self.token_is_valid(token));
                 }
                 self.tokens[token].revoked = true;
             }
@@ -170,9 +175,9 @@ impl Model {
             } => {
                 let owner = owner % self.tokens.len();
                 let id = self.tokens[owner].id.clone();
-                let asked = request(TtlRequest::from(minutes(count)));
-                let granted = self.world.grant(&id, PATHS[path], asked);
-                let expected = if self.token_lives(owner) {
+                let grant_request = request(TtlRequest::from(minutes(count)));
+                let granted = self.cluster.grant(&id, PATHS[path], grant_request);
+                let expected = if self.token_is_valid(owner) {
                     "OK"
                 } else {
                     "INVALID_TOKEN"
@@ -181,8 +186,8 @@ impl Model {
                     self.leases.push(Lease {
                         id: granted.info.id.clone(),
                         owner,
-                        ends: self.world.now.saturating_add(minutes(count)),
-                        created: self.world.now,
+                        expires: self.cluster.now.saturating_add(minutes(count)),
+                        created: self.cluster.now,
                         revoked: false,
                     });
                 }
@@ -200,14 +205,14 @@ impl Model {
                 let expected = self.expected(lease, by);
                 let caller = self.tokens[by].id.clone();
                 let id = self.leases[lease].id.clone();
-                assert_eq!(reason(self.world.revoke_lease(&caller, &id)), expected);
+                assert_eq!(reason(self.cluster.revoke_lease(&caller, &id)), expected);
                 self.leases[lease].revoked |= expected == "OK";
             }
             Step::RevokePrefix { path, by } => {
                 let by = by.map_or(0, |by| by % self.tokens.len());
                 let caller = self.tokens[by].id.clone();
-                if self.world.revoke_leases(&caller, PATHS[path]).is_err() {
-                    return assert!(!self.token_lives(by));
+                if self.cluster.revoke_leases(&caller, PATHS[path]).is_err() {
+                    return assert!(!self.token_is_valid(by));
                 }
                 let prefix = format!("{}/", PATHS[path]);
                 for lease in &mut self.leases {
@@ -216,10 +221,10 @@ impl Model {
                 }
             }
             Step::Wait { minutes: count } => {
-                self.world.now = self.world.now.saturating_add(minutes(count));
+                self.cluster.now = self.cluster.now.saturating_add(minutes(count));
             }
             Step::Expire { limit } => {
-                self.world.expire(limit);
+                self.cluster.expire(limit);
             }
             Step::CleanUp { steps } => self.clean_up(steps),
         }
@@ -247,14 +252,14 @@ impl Model {
             ..CreateRequest::default()
         };
         let caller = self.tokens[parent].id.clone();
-        match self.world.create(&caller, request) {
-            Ok(made) => self.tokens.push(Token {
-                id: made.id,
+        match self.cluster.create(&caller, request) {
+            Ok(created) => self.tokens.push(Token {
+                id: created.id,
                 parent: Some(parent).filter(|&parent| parent > 0),
-                ends: made.info.expiry.at(),
+                expires: created.info.expiry.at(),
                 revoked: false,
             }),
-            Err(_) => assert!(!self.token_lives(parent)),
+            Err(_) => assert!(!self.token_is_valid(parent)),
         }
     }
 
@@ -265,34 +270,34 @@ impl Model {
         let expected = self.expected(lease, by);
         let (caller, id) = (self.tokens[by].id.clone(), self.leases[lease].id.clone());
         let by = TtlRequest::from(minutes(count));
-        let renewed = self.world.renew_lease(&caller, &id, by);
+        let renewed = self.cluster.renew_lease(&caller, &id, by);
         if renewed.is_ok() {
             let last = self.leases[lease]
                 .created
-                .saturating_add(self.world.ttl.max_ttl());
-            self.leases[lease].ends = self.world.now.saturating_add(minutes(count)).min(last);
+                .saturating_add(self.cluster.ttl.max_ttl());
+            self.leases[lease].expires = self.cluster.now.saturating_add(minutes(count)).min(last);
         }
         assert_eq!(reason(renewed), expected);
     }
 
     fn clean_up(&mut self, steps: usize) {
-        let prefix = self.world.revocations.next_prefix(None).cloned();
+        let prefix = self.cluster.revocations.next_prefix(None).cloned();
         if let Some(prefix) = prefix {
-            self.world.clean_up_prefix(&prefix, steps);
+            self.cluster.clean_up_prefix(&prefix, steps);
         }
-        let marker = self.world.revocations.next_marker(None).copied();
+        let marker = self.cluster.revocations.next_marker(None).copied();
         if let Some(marker) = marker {
-            self.world.sweep(&marker);
+            self.cluster.sweep(&marker);
         }
-        let Some(top) = self.world.revocations.next_tombstone(None).copied() else {
+        let Some(top) = self.cluster.revocations.next_tombstone(None).copied() else {
             return;
         };
-        let mut cursor = Cursor::default();
+        let mut cursor = TreeCursor::default();
         for _ in 0..steps {
             let next = self
-                .world
+                .cluster
                 .commit(|context, _| clean_up(context, &top, cursor, CLEANUP_ROWS_MAX));
-            let Progress::More(next) = next.unwrap() else {
+            let TreeProgress::More(next) = next.unwrap() else {
                 return;
             };
             cursor = next;
@@ -301,12 +306,12 @@ impl Model {
 
     fn check(&self) {
         for (n, lease) in self.leases.iter().enumerate() {
-            let expected = if self.lives(n) {
+            let expected = if self.lease_is_valid(n) {
                 "OK"
             } else {
                 "LEASE_NOT_FOUND"
             };
-            let found = self.world.lookup_lease(&self.root, &lease.id);
+            let found = self.cluster.lookup_lease(&self.root, &lease.id);
             assert_eq!(reason(found), expected, "lease {n}");
         }
     }
@@ -314,7 +319,7 @@ impl Model {
     /// Checks lists and counts for every token and every prefix.
     fn check_lists(&self) {
         for (by, token) in self.tokens.iter().enumerate() {
-            if !self.token_lives(by) {
+            if !self.token_is_valid(by) {
                 continue;
             }
             for prefix in PATHS.iter().chain([&""]) {
@@ -322,29 +327,31 @@ impl Model {
                     prefix.is_empty() || lease.id.text().starts_with(&format!("{prefix}/"))
                 };
                 let mut expected: Vec<_> = (0..self.leases.len())
-                    .filter(|&n| self.lives(n) && under(&self.leases[n]))
+                    .filter(|&n| self.lease_is_valid(n) && under(&self.leases[n]))
                     .filter(|&n| by == 0 || self.leases[n].owner == by)
                     .map(|n| self.leases[n].id.text())
                     .collect();
                 expected.sort();
-                assert_eq!(self.world.leases_of(&token.id, prefix, 3), expected);
+                assert_eq!(self.cluster.list_lease_ids(&token.id, prefix, 3), expected);
             }
         }
     }
 
     fn check_settled(&mut self) {
-        self.world.settle();
+        self.cluster.run_all_cleanup();
         self.check();
         self.check_lists();
-        let living = (0..self.leases.len()).filter(|&n| self.lives(n)).count();
-        assert_eq!(self.world.lease_rows(), (living, living));
+        let valid = (0..self.leases.len())
+            .filter(|&n| self.lease_is_valid(n))
+            .count();
+        assert_eq!(self.cluster.lease_rows(), (valid, valid));
         let tokens: Vec<_> = (0..self.tokens.len())
-            .filter(|&n| self.token_lives(n))
+            .filter(|&n| self.token_is_valid(n))
             .collect();
-        let ending = tokens.iter().filter(|&&n| self.tokens[n].ends.is_some());
-        let [stored, _, _, due] = self.world.counts();
-        assert_eq!((stored, due), (tokens.len(), ending.count() + living));
-        let revocations = &self.world.revocations;
+        let expiring = tokens.iter().filter(|&&n| self.tokens[n].expires.is_some());
+        let [stored, _, _, due] = self.cluster.counts();
+        assert_eq!((stored, due), (tokens.len(), expiring.count() + valid));
+        let revocations = &self.cluster.revocations;
         assert_eq!(revocations.tombstones().count(), 0);
         assert_eq!(revocations.prefixes().count(), 0);
         self.check_events();
@@ -353,23 +360,27 @@ impl Model {
     /// Checks that each grant and each termination is emitted exactly once, whatever its cause.
     /// This includes a lease that expires in the same step as its token.
     fn check_events(&self) {
-        let mut told: BTreeMap<String, [usize; 2]> = BTreeMap::new();
-        for row in self.world.rows::<Events>() {
+        let mut event_counts: BTreeMap<String, [usize; 2]> = BTreeMap::new();
+        for row in self.cluster.rows::<Events>() {
             for event in row.value {
-                let About::Lease(id) = event.about else {
+                let EventSubject::Lease(id) = event.subject else {
                     continue;
                 };
-                let [grants, ends] = told.entry(id.text()).or_default();
+                let [grants, terminations] = event_counts.entry(id.text()).or_default();
                 match event.kind {
                     EventKind::Granted => *grants += 1,
                     EventKind::Renewed => {}
-                    EventKind::Expired | EventKind::Revoked => *ends += 1,
+                    EventKind::Expired | EventKind::Revoked => *terminations += 1,
                 }
             }
         }
         for (n, lease) in self.leases.iter().enumerate() {
-            let wanted = [1, usize::from(!self.lives(n))];
-            assert_eq!(told.get(&lease.id.text()), Some(&wanted), "lease {n}");
+            let expected = [1, usize::from(!self.lease_is_valid(n))];
+            assert_eq!(
+                event_counts.get(&lease.id.text()),
+                Some(&expected),
+                "lease {n}"
+            );
         }
     }
 }
@@ -391,8 +402,8 @@ proptest! {
         model.check_lists();
         model.check_settled();
         // Once everything has expired, no lease rows remain.
-        model.world.wait("200000h");
+        model.cluster.wait("200000h");
         model.check_settled();
-        prop_assert_eq!(model.world.lease_rows(), (0, 0));
+        prop_assert_eq!(model.cluster.lease_rows(), (0, 0));
     }
 }

@@ -3,47 +3,52 @@
 use super::*;
 use crate::{
     event::{TokenNotice, WatchLeases, WatchedTokens, page},
-    state::{About, View},
-    token::{CreateRequest, Target, TokenType},
+    state::{EventSubject, View},
+    token::{CreateRequest, TokenTarget, TokenType},
 };
 
 /// Returns the events that the watch delivers after a revision, and its token notices.
-fn told(
-    world: &TestCluster,
+fn deliveries(
+    cluster: &TestCluster,
     watched: &mut WatchedTokens,
     after: u64,
 ) -> (Vec<String>, Vec<(u32, TokenNotice)>) {
-    let view = View::new(&world.store, &world.barrier);
-    let mut shown = Vec::new();
+    let view = View::new(&cluster.store, &cluster.barrier);
+    let mut delivered = Vec::new();
     for (_, events) in page(&view, after, 99).unwrap() {
         for event in events {
-            if !watched.shows(world.context(&view), &event).unwrap() {
+            if !watched.matches(cluster.context(&view), &event).unwrap() {
                 continue;
             }
-            if let About::Lease(id) = &event.about {
-                shown.push(format!("{:?} {}", event.kind, id.path().as_str()));
+            if let EventSubject::Lease(id) = &event.subject {
+                delivered.push(format!("{:?} {}", event.kind, id.path().as_str()));
             }
         }
     }
-    (shown, watched.notices())
+    (delivered, watched.take_notices())
 }
 
 /// Each token is authorized by its own policies and receives only its own leases' events, even with
 /// `sudo`. A token's termination is reported once, and after that not even its earlier events are
 /// delivered. Delivery resumes when a temporarily wrong policy is corrected.
 #[test]
-fn a_watch_of_named_tokens_shows_each_its_own_until_it_ends() {
+fn each_named_token_receives_its_own_events_while_valid() {
     use TokenNotice::{Denied, Ended};
-    let (mut world, root) = TestCluster::with_root(7);
+    let (mut cluster, root) = TestCluster::with_root(7);
     let watcher = r#"path "sys/leases/watch-self" { capabilities = ["read"] }"#;
-    world.write_policy("watcher", watcher);
+    cluster.write_policy("watcher", watcher);
     let operator = r#"path "sys/leases/*" { capabilities = ["read", "update", "sudo"] }"#;
-    world.write_policy("operator", operator);
-    let parent = world.child(&root, "operator");
-    let child = world.child(&parent, "operator");
-    let (one, blind) = (world.child(&root, "watcher"), world.child(&root, "none"));
-    let gone = world.child(&root, "watcher");
-    world.revoke(&root, Target::Id(gone.clone())).unwrap();
+    cluster.write_policy("operator", operator);
+    let parent = cluster.child(&root, "operator");
+    let child = cluster.child(&parent, "operator");
+    let (one, unauthorized) = (
+        cluster.child(&root, "watcher"),
+        cluster.child(&root, "none"),
+    );
+    let revoked = cluster.child(&root, "watcher");
+    cluster
+        .revoke(&root, TokenTarget::Id(revoked.clone()))
+        .unwrap();
     let watch = WatchLeases {
         prefix: None,
         accessor: None,
@@ -51,84 +56,93 @@ fn a_watch_of_named_tokens_shows_each_its_own_until_it_ends() {
         names_tokens: true,
         ends_only: true,
     };
-    let mut ids = [&root, &one, &blind, &gone, &child]
+    let mut ids = [&root, &one, &unauthorized, &revoked, &child]
         .map(|id| Some(id.clone()))
         .to_vec();
     ids.push(None);
-    let named = world.read(|context| WatchedTokens::open(context, &watch, &ids));
+    let named = cluster.read(|context| WatchedTokens::open(context, &watch, &ids));
     let mut named: WatchedTokens = named.unwrap();
-    assert_eq!(named.notices(), [(2, Denied), (3, Ended), (5, Ended)]);
+    assert_eq!(named.take_notices(), [(2, Denied), (3, Ended), (5, Ended)]);
 
-    let start = View::new(&world.store, &world.barrier).revision();
-    for (token, path) in [(&one, "one"), (&blind, "blind"), (&child, "child")] {
-        let id = world.granted(token, path);
-        world.revoke_lease(token, &id).unwrap();
+    let start = View::new(&cluster.store, &cluster.barrier).revision();
+    for (token, path) in [(&one, "one"), (&unauthorized, "blind"), (&child, "child")] {
+        let id = cluster.grant_default(token, path);
+        cluster.revoke_lease(token, &id).unwrap();
     }
-    world.granted(&one, "kept");
-    let shown = ["Revoked one", "Revoked child"].map(str::to_owned).to_vec();
-    assert_eq!(told(&world, &mut named, start), (shown, Vec::new()));
-
-    let now = View::new(&world.store, &world.barrier).revision();
-    world.revoke(&root, Target::Id(parent)).unwrap();
+    cluster.grant_default(&one, "kept");
+    let delivered = ["Revoked one", "Revoked child"].map(str::to_owned).to_vec();
     assert_eq!(
-        told(&world, &mut named, now),
+        deliveries(&cluster, &mut named, start),
+        (delivered, Vec::new())
+    );
+
+    let now = View::new(&cluster.store, &cluster.barrier).revision();
+    cluster.revoke(&root, TokenTarget::Id(parent)).unwrap();
+    assert_eq!(
+        deliveries(&cluster, &mut named, now),
         (Vec::new(), vec![(4, Ended)])
     );
     // Past events are filtered by the current state.
-    let shown = vec!["Revoked one".to_owned()];
-    assert_eq!(told(&world, &mut named, start), (shown, Vec::new()));
+    let delivered = vec!["Revoked one".to_owned()];
+    assert_eq!(
+        deliveries(&cluster, &mut named, start),
+        (delivered, Vec::new())
+    );
 
     // A policy change emits no event. The round-robin check detects it.
-    world.write_policy("watcher", "");
-    let in_turn = |named: &mut WatchedTokens, world: &TestCluster| {
+    cluster.write_policy("watcher", "");
+    let recheck_all = |named: &mut WatchedTokens, cluster: &TestCluster| {
         let mut notices = Vec::new();
         for _ in 0..3 {
-            let looked = world.read(|context| named.look_at_next(context, 2));
-            looked.unwrap();
-            notices.extend(named.notices());
+            let result = cluster.read(|context| named.recheck_next(context, 2));
+            result.unwrap();
+            notices.extend(named.take_notices());
         }
         notices
     };
     // A state that may be stale yields no notice.
     named.begin(false);
     assert!(
-        world
-            .read(|context| named.look_at_next(context, 6))
+        cluster
+            .read(|context| named.recheck_next(context, 6))
             .is_err()
     );
-    assert_eq!(named.notices(), []);
+    assert_eq!(named.take_notices(), []);
     named.begin(true);
-    assert_eq!(in_turn(&mut named, &world), [(1, Denied)]);
-    world.write_policy("watcher", watcher);
-    assert_eq!(in_turn(&mut named, &world), []);
-    let now = View::new(&world.store, &world.barrier).revision();
-    let id = world.granted(&one, "again");
-    world.revoke_lease(&one, &id).unwrap();
-    let shown = vec!["Revoked again".to_owned()];
-    assert_eq!(told(&world, &mut named, now), (shown, Vec::new()));
-    world.write_policy("watcher", "");
-    assert_eq!(in_turn(&mut named, &world), [(1, Denied)]);
-    let now = View::new(&world.store, &world.barrier).revision();
-    world.revoke(&root, Target::Id(one)).unwrap();
+    assert_eq!(recheck_all(&mut named, &cluster), [(1, Denied)]);
+    cluster.write_policy("watcher", watcher);
+    assert_eq!(recheck_all(&mut named, &cluster), []);
+    let now = View::new(&cluster.store, &cluster.barrier).revision();
+    let id = cluster.grant_default(&one, "again");
+    cluster.revoke_lease(&one, &id).unwrap();
+    let delivered = vec!["Revoked again".to_owned()];
     assert_eq!(
-        told(&world, &mut named, now),
+        deliveries(&cluster, &mut named, now),
+        (delivered, Vec::new())
+    );
+    cluster.write_policy("watcher", "");
+    assert_eq!(recheck_all(&mut named, &cluster), [(1, Denied)]);
+    let now = View::new(&cluster.store, &cluster.barrier).revision();
+    cluster.revoke(&root, TokenTarget::Id(one)).unwrap();
+    assert_eq!(
+        deliveries(&cluster, &mut named, now),
         (Vec::new(), vec![(1, Ended)])
     );
-    assert_eq!(in_turn(&mut named, &world), []);
+    assert_eq!(recheck_all(&mut named, &cluster), []);
 }
 
 /// A batch token records only its parent, but is also revoked with that parent's ancestors.
 #[test]
-fn the_end_of_a_batch_token_by_its_grandparent_is_told_at_once() {
-    let (mut world, root) = TestCluster::with_root(7);
-    let grandparent = world.child(&root, "none");
-    let parent = world.child(&grandparent, "none");
+fn batch_token_revoked_through_its_grandparent_is_reported_immediately() {
+    let (mut cluster, root) = TestCluster::with_root(7);
+    let grandparent = cluster.child(&root, "none");
+    let parent = cluster.child(&grandparent, "none");
     let batch = CreateRequest {
         token_type: Some(TokenType::Batch),
         renewable: false,
         ..CreateRequest::default()
     };
-    let batch = world.create(&parent, batch).unwrap().id;
+    let batch = cluster.create(&parent, batch).unwrap().id;
     let watch = WatchLeases {
         prefix: None,
         accessor: None,
@@ -136,29 +150,32 @@ fn the_end_of_a_batch_token_by_its_grandparent_is_told_at_once() {
         names_tokens: true,
         ends_only: true,
     };
-    let named = world.read(|context| WatchedTokens::open(context, &watch, &[Some(batch)]));
+    let named = cluster.read(|context| WatchedTokens::open(context, &watch, &[Some(batch)]));
     let mut named: WatchedTokens = named.unwrap();
-    named.notices();
-    let start = View::new(&world.store, &world.barrier).revision();
-    world.revoke(&root, Target::Id(grandparent)).unwrap();
-    let ended = vec![(0, TokenNotice::Ended)];
-    assert_eq!(told(&world, &mut named, start), (Vec::new(), ended));
+    named.take_notices();
+    let start = View::new(&cluster.store, &cluster.barrier).revision();
+    cluster.revoke(&root, TokenTarget::Id(grandparent)).unwrap();
+    let expected = vec![(0, TokenNotice::Ended)];
+    assert_eq!(
+        deliveries(&cluster, &mut named, start),
+        (Vec::new(), expected)
+    );
 }
 
 /// The `default` policy lets a token watch its own leases. It does not override a `sys/leases/*`
 /// rule that grants access to other tokens' leases, nor an explicit deny.
 #[test]
-fn the_default_policy_grants_a_watch_of_ones_own_leases() {
-    let (mut world, root) = TestCluster::with_root(8);
-    world.write_policy("default", crate::policy::DEFAULT_POLICY_TEXT);
+fn default_policy_allows_watching_own_leases() {
+    let (mut cluster, root) = TestCluster::with_root(8);
+    cluster.write_policy("default", crate::policy::DEFAULT_POLICY_TEXT);
     let operator = r#"path "sys/leases/*" { capabilities = ["read", "sudo"] }"#;
-    world.write_policy("operator", operator);
+    cluster.write_policy("operator", operator);
     let denied = r#"path "sys/leases/watch/*" { capabilities = ["deny"] }"#;
-    world.write_policy("denied", denied);
+    cluster.write_policy("denied", denied);
     let wide = r#"path "sys/leases/watch/*" { capabilities = ["sudo"] }"#;
-    world.write_policy("sudo", wide);
-    let sudo = |world: &mut TestCluster, policy: &str| {
-        let caller = world.child(&root, policy);
+    cluster.write_policy("sudo", wide);
+    let sudo = |cluster: &mut TestCluster, policy: &str| {
+        let caller = cluster.child(&root, policy);
         let watch = WatchLeases {
             prefix: Some(path("db")),
             accessor: None,
@@ -166,15 +183,15 @@ fn the_default_policy_grants_a_watch_of_ones_own_leases() {
             names_tokens: false,
             ends_only: false,
         };
-        let permitted: Result<bool, TokenError> = world.read(|context| {
+        let permitted: Result<bool, TokenError> = cluster.read(|context| {
             let caller = identify(context, &caller)?;
             Ok(authorize(context, &caller, watch)?.has_sudo())
         });
         permitted.ok()
     };
-    assert_eq!(sudo(&mut world, "none"), Some(false));
-    assert_eq!(sudo(&mut world, "operator"), Some(true));
-    assert_eq!(sudo(&mut world, "denied"), None);
+    assert_eq!(sudo(&mut cluster, "none"), Some(false));
+    assert_eq!(sudo(&mut cluster, "operator"), Some(true));
+    assert_eq!(sudo(&mut cluster, "denied"), None);
     // `sudo` has no effect on a rule that does not also allow the operation.
-    assert_eq!(sudo(&mut world, "sudo"), Some(false));
+    assert_eq!(sudo(&mut cluster, "sudo"), Some(false));
 }

@@ -12,8 +12,8 @@ fn with(at: &str, set: impl FnOnce(&mut MountAttributes)) -> NewMount {
     new
 }
 
-fn change(set: impl FnOnce(&mut AttributesChange)) -> Change {
-    let mut change = Change::default();
+fn change(set: impl FnOnce(&mut AttributesChange)) -> MountChange {
+    let mut change = MountChange::default();
     set(&mut change.attributes);
     change
 }

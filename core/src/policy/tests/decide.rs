@@ -21,7 +21,7 @@ fn nothing_is_allowed_by_default() {
     for operation in Operation::ALL {
         let decision = acl.decide("a", operation, None);
         assert!(!decision.allowed() && !decision.sudo());
-        assert_eq!(decision.refusal(), Some(Refusal::NoRule));
+        assert_eq!(decision.deny_reason(), Some(DenyReason::NoRule));
     }
     assert_eq!(acl.capabilities("a"), ["deny"]);
 }
@@ -46,7 +46,7 @@ fn root_may_do_everything_on_canonical_paths() {
 
 #[test]
 fn paths_match_exactly_by_prefix_and_by_segment() {
-    for (pattern, yes, no) in [
+    for (pattern, matching, non_matching) in [
         (
             "s/a",
             &["s/a"][..],
@@ -89,10 +89,10 @@ fn paths_match_exactly_by_prefix_and_by_segment() {
         ("ü/+/ä*", &["ü/x/äö"], &["ü/x/a"]),
         ("", &[], &["a"]),
     ] {
-        for path in yes {
+        for path in matching {
             assert!(reads(&read(pattern), path), "{pattern} {path}");
         }
-        for path in no {
+        for path in non_matching {
             assert!(!reads(&read(pattern), path), "{pattern} {path}");
         }
     }
@@ -100,7 +100,7 @@ fn paths_match_exactly_by_prefix_and_by_segment() {
 
 /// In each pair the first rule wins, regardless of rule order and of which one grants.
 #[test]
-fn the_most_specific_rule_decides_alone() {
+fn only_the_most_specific_rule_applies() {
     for (winner, loser, path) in [
         ("s/a", "s/*", "s/a"),
         ("s/a", "s/a*", "s/a"),
@@ -155,23 +155,27 @@ fn a_more_specific_rule_may_grant_less() {
     assert!(allows(&acl, Read, "s/a") && !allows(&acl, Update, "s/a"));
     assert!(!acl.decide("s/a", Read, None).sudo());
     assert_eq!(
-        acl.decide("s/b", Read, None).refusal(),
-        Some(Refusal::Operation)
+        acl.decide("s/b", Read, None).deny_reason(),
+        Some(DenyReason::Operation)
     );
     assert_eq!(acl.capabilities("s/b"), ["deny"]);
 }
 
 #[test]
-fn policies_on_the_same_path_add_up_and_deny_wins() {
+fn rules_on_the_same_path_merge_and_deny_wins() {
     let (r, u) = (read("s/a"), "path \"/s/a\" { capabilities = [\"update\"] }");
     let both = acl(&[&r, u]);
     assert!(allows(&both, Read, "s/a") && allows(&both, Update, "s/a"));
     assert!(!allows(&both, Delete, "s/a"));
-    let no = deny("s/a");
-    for texts in [[&*r, u, &*no], [&*no, &*r, u], [&*r, &*no, u]] {
+    let denying = deny("s/a");
+    for texts in [
+        [&*r, u, &*denying],
+        [&*denying, &*r, u],
+        [&*r, &*denying, u],
+    ] {
         let acl = acl(&texts);
         let decision = acl.decide("s/a", Read, None);
-        assert_eq!(decision.refusal(), Some(Refusal::Denied));
+        assert_eq!(decision.deny_reason(), Some(DenyReason::Denied));
         assert_eq!(acl.capabilities("s/a"), ["deny"]);
     }
     // This also holds for wildcards and within one policy. A deny on a different pattern is not
@@ -184,10 +188,10 @@ fn policies_on_the_same_path_add_up_and_deny_wins() {
 #[test]
 fn each_operation_needs_its_capability() {
     for operation in Operation::ALL {
-        let name = operation.needs().as_str();
+        let name = operation.required_capability().as_str();
         let acl = acl(&[&format!("path \"s/\" {{ capabilities = [\"{name}\"] }}")]);
-        for asked in Operation::ALL {
-            assert_eq!(allows(&acl, asked, "s/"), asked == operation);
+        for requested in Operation::ALL {
+            assert_eq!(allows(&acl, requested, "s/"), requested == operation);
         }
         assert_eq!(acl.capabilities("s/"), [name]);
     }
@@ -200,10 +204,10 @@ fn each_operation_needs_its_capability() {
 }
 
 #[test]
-fn a_list_is_of_a_folder_with_or_without_its_slash() {
+fn trailing_slash_is_optional_for_lists() {
     let list =
         |path: &str| format!("path \"{path}\" {{ capabilities = [\"list\", \"scan\", \"read\"] }}");
-    for (pattern, yes, no) in [
+    for (pattern, matching, non_matching) in [
         (
             "s/dir",
             &["s/dir", "s/dir/"][..],
@@ -222,11 +226,13 @@ fn a_list_is_of_a_folder_with_or_without_its_slash() {
         let acl = acl(&[&list(pattern)]);
         for operation in [List, Scan] {
             assert!(
-                yes.iter().all(|path| allows(&acl, operation, path)),
+                matching.iter().all(|path| allows(&acl, operation, path)),
                 "{pattern}"
             );
             assert!(
-                !no.iter().any(|path| allows(&acl, operation, path)),
+                !non_matching
+                    .iter()
+                    .any(|path| allows(&acl, operation, path)),
                 "{pattern}"
             );
         }
@@ -263,7 +269,7 @@ fn capabilities_are_sorted() {
 }
 
 #[test]
-fn the_old_form_stands_for_capabilities() {
+fn legacy_policy_key_maps_to_capabilities() {
     for (word, expected) in [
         ("read", &["list", "read"][..]),
         ("write", &["create", "delete", "list", "read", "update"]),
@@ -282,7 +288,7 @@ fn the_old_form_stands_for_capabilities() {
 }
 
 #[test]
-fn wrapping_bounds_come_out_of_the_decision() {
+fn decision_carries_wrapping_bounds() {
     let rule = |bounds: &str| format!("path \"a\" {{ capabilities = [\"read\"] {bounds} }}");
     let ttl = |seconds| Some(crate::types::Ttl::from_seconds(seconds).unwrap());
     let bounds = |texts: &[&str]| {
@@ -294,10 +300,10 @@ fn wrapping_bounds_come_out_of_the_decision() {
     };
     let one = bounds(&[&rule("min_wrapping_ttl = 60 max_wrapping_ttl = \"1h\"")]);
     assert_eq!((one.min, one.max), (ttl(60), ttl(3600)));
-    assert!(one.admit(ttl(60)) && one.admit(ttl(3600)));
-    assert!(!one.admit(None) && !one.admit(ttl(59)) && !one.admit(ttl(3601)));
+    assert!(one.allows(ttl(60)) && one.allows(ttl(3600)));
+    assert!(!one.allows(None) && !one.allows(ttl(59)) && !one.allows(ttl(3601)));
     let none = bounds(&[&rule("min_wrapping_ttl = 0 max_wrapping_ttl = \"\"")]);
-    assert!(none.admit(None) && none.admit(ttl(1)));
+    assert!(none.allows(None) && none.allows(ttl(1)));
     // Each bound takes the shorter value, so the merged bounds may allow no TTL.
     let merged = bounds(&[
         &rule("min_wrapping_ttl = 100"),
@@ -305,11 +311,11 @@ fn wrapping_bounds_come_out_of_the_decision() {
         &rule("max_wrapping_ttl = 20"),
     ]);
     assert_eq!((merged.min, merged.max), (ttl(50), ttl(20)));
-    assert!((0..200).all(|seconds| !merged.admit(ttl(seconds))));
+    assert!((0..200).all(|seconds| !merged.allows(ttl(seconds))));
 }
 
 #[test]
-fn the_default_policy_lets_a_token_look_after_itself() {
+fn default_policy_lets_a_token_manage_itself() {
     let policy = parse(DEFAULT_POLICY_TEXT).unwrap();
     assert_eq!(policy.rule_count(), 17);
     let identity = Identity {
@@ -362,17 +368,17 @@ fn debug_shows_counts_only() {
     let acl = Acl::compile(&[&policy], None, UnixMillis::new(0));
     let parameters: Parameters<'_> = [("canary", Value::from("canary"))].into_iter().collect();
     let error = parse("path \"canary\" { canary = 1 }").unwrap_err();
-    let shown = format!(
+    let output = format!(
         "{policy:?} {acl:?} {parameters:?} {:?} {error:?}",
         acl.decide("canary", Read, Some(&parameters))
     );
-    assert!(!shown.contains("canary"), "{shown}");
+    assert!(!output.contains("canary"), "{output}");
 }
 
 /// Guards against counting a deny rule as access under a prefix.
 #[test]
-fn a_folder_is_reached_by_any_right_in_it() {
-    for (rules, yes, no) in [
+fn any_capability_under_a_prefix_counts_as_access() {
+    for (rules, matching, non_matching) in [
         (
             read("kv/a"),
             &["kv", "kv/"][..],
@@ -399,26 +405,26 @@ fn a_folder_is_reached_by_any_right_in_it() {
         (read("+/a") + &deny("kv/a"), &["b"], &["kv"]),
     ] {
         let acl = acl(&[&rules]);
-        for folder in yes {
-            assert!(acl.reaches(folder), "{rules} {folder}");
+        for prefix in matching {
+            assert!(acl.allows_any_under(prefix), "{rules} {prefix}");
         }
-        for folder in no {
-            assert!(!acl.reaches(folder), "{rules} {folder}");
+        for prefix in non_matching {
+            assert!(!acl.allows_any_under(prefix), "{rules} {prefix}");
         }
     }
-    assert!(Acl::compile(&[&Policy::root()], None, UnixMillis::new(0)).reaches("kv"));
+    assert!(Acl::compile(&[&Policy::root()], None, UnixMillis::new(0)).allows_any_under("kv"));
 }
 
 /// Guards against the limit on examined rules never taking effect.
 #[test]
-fn so_many_rules_in_the_way_of_each_other_are_not_all_looked_into() {
-    use crate::types::limits::ACL_RULES_LOOKED_INTO_MAX;
-    let overruled = |count: usize| {
+fn shadowing_check_is_bounded() {
+    use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
+    let shadowed = |count: usize| {
         let grants: String = (0..count).map(|n| read(&format!("kv/+/a{n}x*"))).collect();
         let below = ["kv/+/+", &"/+".repeat(8)].concat();
         acl(&[&(grants + &deny("kv/+/+") + &deny(&below))])
     };
-    assert!(!overruled(ACL_RULES_LOOKED_INTO_MAX).reaches("kv"));
+    assert!(!shadowed(ACL_SHADOW_CHECKS_MAX).allows_any_under("kv"));
     // A rule beyond the limit is assumed to apply.
-    assert!(overruled(ACL_RULES_LOOKED_INTO_MAX + 1).reaches("kv"));
+    assert!(shadowed(ACL_SHADOW_CHECKS_MAX + 1).allows_any_under("kv"));
 }

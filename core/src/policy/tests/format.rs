@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[test]
-fn one_form_for_all_spellings() {
+fn equivalent_inputs_format_identically() {
     let expected = "\
 # About a.
 path \"a\" { # open
@@ -37,7 +37,7 @@ path \"b\" {}
 }
 
 #[test]
-fn comments_in_odd_places_stay_comments() {
+fn comments_in_unusual_positions_are_preserved() {
     for text in [
         "path /* 1 */ \"a\" /* 2 */ { /* 3 */ }",
         "path # 1\n \"a\" # 2\n {}",
@@ -61,8 +61,11 @@ fn comments_in_odd_places_stay_comments() {
 }
 
 #[test]
-fn what_is_no_policy_is_not_formatted() {
-    assert_eq!(fmt("{}").unwrap_err().kind(), PolicyErrorKind::FormatsHcl);
+fn json_and_invalid_policies_are_not_formatted() {
+    assert_eq!(
+        fmt("{}").unwrap_err().kind(),
+        PolicyErrorKind::CannotFormatJson
+    );
     assert!(fmt("path \"a\" { nonsense = 1 }").is_err());
     assert!(fmt("path \"a\" {").is_err());
 }
@@ -143,7 +146,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn formatting_is_stable_and_changes_nothing(text in text()) {
+    fn formatting_is_idempotent_and_preserves_meaning(text in text()) {
         if let Ok(policy) = parse(&text) {
             let once = fmt(&text).unwrap();
             prop_assert!(parse(&once).unwrap() == policy, "{}\n{}", text, once);

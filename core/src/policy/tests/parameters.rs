@@ -10,10 +10,10 @@ fn rule(constraints: &str) -> String {
 }
 
 fn number(value: i128) -> Value<'static> {
-    Value::Number(Number::whole(value))
+    Value::Number(Number::integer(value))
 }
 
-fn admits(acl: &Acl, parameters: &[(&'static str, Value<'static>)]) -> bool {
+fn is_allowed(acl: &Acl, parameters: &[(&'static str, Value<'static>)]) -> bool {
     let parameters: Parameters<'_> = parameters.iter().cloned().collect();
     acl.decide("x", Update, Some(&parameters)).allowed()
 }
@@ -27,16 +27,16 @@ fn texts(all: &[(&'static str, &'static str)]) -> Vec<(&'static str, Value<'stat
 /// Asserts that `rules` allow each parameter set in `accepted` and deny each in `rejected`.
 fn check(
     rules: &[&str],
-    yes: &[&[(&'static str, &'static str)]],
-    no: &[&[(&'static str, &'static str)]],
+    accepted: &[&[(&'static str, &'static str)]],
+    rejected: &[&[(&'static str, &'static str)]],
 ) {
     let rules: Vec<_> = rules.iter().map(|one| rule(one)).collect();
     let acl = acl(&rules.iter().map(String::as_str).collect::<Vec<_>>());
-    for one in yes {
-        assert!(admits(&acl, &texts(one)), "{rules:?} {one:?}");
+    for one in accepted {
+        assert!(is_allowed(&acl, &texts(one)), "{rules:?} {one:?}");
     }
-    for one in no {
-        assert!(!admits(&acl, &texts(one)), "{rules:?} {one:?}");
+    for one in rejected {
+        assert!(!is_allowed(&acl, &texts(one)), "{rules:?} {one:?}");
     }
 }
 
@@ -74,7 +74,7 @@ fn allowed_names_and_values() {
 
 #[test]
 fn values_match_with_a_star_at_an_end() {
-    for (pattern, yes, no) in [
+    for (pattern, accepted, rejected) in [
         ("a*", &["a", "ab"][..], &["ba", "A", ""][..]),
         ("*a", &["a", "ba"], &["ab"]),
         ("*a*", &["a", "bab"], &["b"]),
@@ -86,11 +86,17 @@ fn values_match_with_a_star_at_an_end() {
         let acl = acl(&[&rule(&format!(
             "allowed_parameters = {{ k = [\"{pattern}\"] }}"
         ))]);
-        for value in yes {
-            assert!(admits(&acl, &texts(&[("k", value)])), "{pattern} {value}");
+        for value in accepted {
+            assert!(
+                is_allowed(&acl, &texts(&[("k", value)])),
+                "{pattern} {value}"
+            );
         }
-        for value in no {
-            assert!(!admits(&acl, &texts(&[("k", value)])), "{pattern} {value}");
+        for value in rejected {
+            assert!(
+                !is_allowed(&acl, &texts(&[("k", value)])),
+                "{pattern} {value}"
+            );
         }
     }
 }
@@ -108,7 +114,7 @@ fn values_have_types() {
         Value::Bool(true),
         list(&["a".into(), number(3)]),
     ] {
-        assert!(admits(&acl, &[("k", value)]));
+        assert!(is_allowed(&acl, &[("k", value)]));
     }
     for value in [
         "1".into(),
@@ -120,19 +126,19 @@ fn values_have_types() {
         list(&["ab".into(), number(3)]),
         Value::Map([("a".into(), number(1))].into()),
     ] {
-        assert!(!admits(&acl, &[("k", value)]));
+        assert!(!is_allowed(&acl, &[("k", value)]));
     }
     let any = super::acl(&[&rule("allowed_parameters = { k = [] }")]);
-    assert!(admits(
+    assert!(is_allowed(
         &any,
         &[("k", Value::Map([("a".into(), Value::Null)].into()))]
     ));
     let null = super::acl(&[
         r#"{"path": {"x": {"capabilities": ["update"], "allowed_parameters": {"k": [null]}}}}"#,
     ]);
-    assert!(admits(&null, &[("k", Value::Null)]) && !admits(&null, &texts(&[("k", "")])));
+    assert!(is_allowed(&null, &[("k", Value::Null)]) && !is_allowed(&null, &texts(&[("k", "")])));
     assert!(Number::float(f64::NAN).is_none() && Number::parse("1e999").is_none());
-    assert!(Number::parse("1e2") == Some(Number::whole(100)));
+    assert!(Number::parse("1e2") == Some(Number::integer(100)));
 }
 
 #[test]
@@ -156,7 +162,7 @@ fn denied_beats_allowed() {
 }
 
 #[test]
-fn required_must_be_there_as_engines_read_it() {
+fn required_names_must_match_exactly() {
     check(
         &["required_parameters = [\"a\", \"B\"]"],
         &[
@@ -182,13 +188,13 @@ fn required_must_be_there_as_engines_read_it() {
             "{operation:?}"
         );
         if operation.has_parameters() {
-            assert_eq!(decision.refusal(), Some(Refusal::Parameters));
+            assert_eq!(decision.deny_reason(), Some(DenyReason::Parameters));
         }
     }
 }
 
 #[test]
-fn constraints_of_several_policies_come_together() {
+fn constraints_from_several_policies_are_merged() {
     // Names and values are combined, in either order.
     let (a, b) = (
         "allowed_parameters = { k = [\"1\"] x = [\"1\"] }",
@@ -233,16 +239,16 @@ fn constraints_of_several_policies_come_together() {
         "path \"x\" { capabilities = [\"deny\"] }",
         &rule(""),
     ]);
-    assert!(!admits(&denied, &[]));
+    assert!(!is_allowed(&denied, &[]));
 }
 
 /// Checks constraints against both the raw and the parsed form of a request.
 #[test]
-fn what_is_denied_is_denied_in_every_form_and_what_is_allowed_in_one() {
-    let sent = |text: &'static str| {
-        let mut taken = Parameters::default();
-        taken.take("ttl", text.into(), Reading::Duration);
-        taken.spelled(Some([("ttl", Value::from(text))].into_iter().collect()))
+fn denied_matches_any_spelling_and_allowed_only_listed_ones() {
+    let with_ttl = |text: &'static str| {
+        let mut parsed = Parameters::default();
+        parsed.push_normalized("ttl", text.into(), Normalization::Duration);
+        parsed.with_raw(Some([("ttl", Value::from(text))].into_iter().collect()))
     };
     let passes = |constraints: &str, parameters: &Parameters<'_>| {
         let acl = acl(&[&rule(constraints)]);
@@ -258,15 +264,19 @@ fn what_is_denied_is_denied_in_every_form_and_what_is_allowed_in_one() {
         ("denied_parameters = { ttl = [\"9h\"] }", true),
         ("required_parameters = [\"ttl\"]", true),
     ] {
-        assert_eq!(passes(constraints, &sent("8h")), allowed, "{constraints}");
+        assert_eq!(
+            passes(constraints, &with_ttl("8h")),
+            allowed,
+            "{constraints}"
+        );
     }
     // Undecodable parameters satisfy no constraint. Implied values are not checked if the caller
     // sent nothing.
-    let unread = Parameters::default().spelled(None);
-    assert!(!passes("allowed_parameters = { ttl = [] }", &unread) && passes("", &unread));
+    let unreadable = Parameters::default().with_raw(None);
+    assert!(!passes("allowed_parameters = { ttl = [] }", &unreadable) && passes("", &unreadable));
     let mut own = Parameters::default();
-    own.take("token", "own".into(), Reading::Text);
-    let implied = own.clone().spelled(Some(Parameters::default()));
+    own.push_normalized("token", "own".into(), Normalization::Text);
+    let implied = own.clone().with_raw(Some(Parameters::default()));
     let denied = "denied_parameters = { token = [] }";
     assert!(passes(denied, &implied) && !passes(denied, &own));
 }

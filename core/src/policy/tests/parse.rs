@@ -9,7 +9,7 @@ use crate::types::limits::*;
 
 const TOO_DEEP: PolicyErrorKind = PolicyErrorKind::Syntax(SyntaxErrorKind::TooDeep);
 
-fn refused(text: &str) -> PolicyError {
+fn parse_error(text: &str) -> PolicyError {
     match parse(text) {
         Ok(_) => panic!("accepted: {text}"),
         Err(error) => error,
@@ -17,7 +17,7 @@ fn refused(text: &str) -> PolicyError {
 }
 
 #[test]
-fn hcl_as_vault_write_it() {
+fn accepts_vault_hcl_syntax() {
     let expected =
         parse("path \"a\" { capabilities = [\"read\"] }\npath \"b\" { policy = \"read\" }")
             .unwrap();
@@ -36,7 +36,7 @@ fn hcl_as_vault_write_it() {
 }
 
 #[test]
-fn json_in_its_forms() {
+fn accepts_all_json_forms() {
     let expected =
         parse("path \"a\" { capabilities = [\"read\"] }\npath \"b\" { policy = \"read\" }")
             .unwrap();
@@ -63,26 +63,26 @@ fn json_in_its_forms() {
 
 /// Covers the rule keys that OpenBao accepts besides capabilities and parameters.
 #[test]
-fn what_rules_demand_of_lists_and_of_others() {
+fn parses_expiration_list_and_approval_keys() {
     let at = |texts: &[&str], seconds: u64| {
         let policies: Vec<_> = texts.iter().map(|text| parse(text).unwrap()).collect();
         let policies: Vec<_> = policies.iter().collect();
         Acl::compile(&policies, None, UnixMillis::new(seconds * 1000))
     };
     // When a rule expires, a broader one applies.
-    let ends = "path \"a/x\" { capabilities = [\"deny\"] expiration = \"1970-01-01T00:00:10Z\" } \
+    let expiring = "path \"a/x\" { capabilities = [\"deny\"] expiration = \"1970-01-01T00:00:10Z\" } \
                 path \"a/y\" { capabilities = [\"read\"] expiration = 20 } \
                 path \"a/x\" { capabilities = [\"list\"] expiration = \"5\" comment = \"for now\" } \
                 path \"a/*\" { capabilities = [\"update\"] expiration = \"\" }";
-    for (now, of_x, of_y, until) in [
+    for (now, expected_x, expected_y, until) in [
         (0, "deny", "read", 5),
         (5, "deny", "read", 10),
         (10, "update", "read", 20),
         (20, "update", "update", u64::MAX / 1000),
     ] {
-        let acl = at(&[ends], now);
-        assert_eq!(acl.capabilities("a/x"), [of_x], "{now}");
-        assert_eq!(acl.capabilities("a/y"), [of_y], "{now}");
+        let acl = at(&[expiring], now);
+        assert_eq!(acl.capabilities("a/x"), [expected_x], "{now}");
+        assert_eq!(acl.capabilities("a/y"), [expected_y], "{now}");
         assert!(acl.is_current(UnixMillis::new(until * 1000 - 1)), "{now}");
         assert!(
             until > 20 || !acl.is_current(UnixMillis::new(until * 1000)),
@@ -101,25 +101,30 @@ fn what_rules_demand_of_lists_and_of_others() {
     assert_eq!(page_rows(&[fifty, seven, "pagination_limit = 0"]), Some(7));
     assert_eq!(page_rows(&["pagination_limit = -1", ""]), None);
     // A name is listed only if the caller may read the path that it maps to.
-    let shown = lists(
+    let filtered = lists(
         "list_scan_response_keys_filter_path = \"{{ .path | replace \"kv\" \"data\" }}{{ .key }}\"",
     );
-    let shown = shown.replace("\"kv\" \"data\"", "\\\"kv\\\" \\\"data\\\"");
+    let filtered = filtered.replace("\"kv\" \"data\"", "\\\"kv\\\" \\\"data\\\"");
     let acl = at(
         &[
-            &shown,
+            &filtered,
             "path \"data/a\" { policy = \"read\" } path \"data/b/\" { policy = \"read\" }",
         ],
         0,
     );
     let rules = acl.list_rules("kv/").unwrap();
-    assert!(rules.shows("a") && rules.shows("b/") && !rules.shows("b") && !rules.shows("c"));
+    assert!(
+        rules.is_visible("a")
+            && rules.is_visible("b/")
+            && !rules.is_visible("b")
+            && !rules.is_visible("c")
+    );
     // MFA and control groups are unsupported, so a rule that requires them denies the request.
-    for demand in ["mfa_methods = [\"totp\"]", "control_group { ttl = \"1h\" }"] {
-        let text = format!("path \"a\" {{ capabilities = [\"read\"] {demand} }}");
+    for requirement in ["mfa_methods = [\"totp\"]", "control_group { ttl = \"1h\" }"] {
+        let text = format!("path \"a\" {{ capabilities = [\"read\"] {requirement} }}");
         let acl = at(&[&text], 0);
         let decision = acl.decide("a", Operation::Read, None);
-        assert_eq!(decision.refusal(), Some(Refusal::Consent));
+        assert_eq!(decision.deny_reason(), Some(DenyReason::Approval));
     }
     assert!(allows(
         &at(
@@ -129,7 +134,7 @@ fn what_rules_demand_of_lists_and_of_others() {
         Operation::Read,
         "a"
     ));
-    for wrong in [
+    for invalid in [
         "pagination_limit = 1.5",
         "pagination_limit = true",
         "expiration = \"2099-01-01\"",
@@ -137,12 +142,12 @@ fn what_rules_demand_of_lists_and_of_others() {
         "list_scan_response_keys_filter_path = \"x\"",
         "list_scan_response_keys_filter_path = \"{{ .key | sha256 }}\"",
     ] {
-        assert!(parse(&lists(wrong)).is_err(), "{wrong}");
+        assert!(parse(&lists(invalid)).is_err(), "{invalid}");
     }
 }
 
 #[test]
-fn base64_of_either() {
+fn accepts_base64_hcl_and_json() {
     for text in [
         "path \"a\" {capabilities=[\"read\"]}",
         r#"{"path": {"a": {"capabilities": ["read"]}}}"#,
@@ -167,7 +172,7 @@ fn base64_of_either() {
 }
 
 #[test]
-fn mistakes_are_refused_with_line_and_path() {
+fn errors_report_line_and_path() {
     for (text, line, path, part) in [
         ("path \"x\" {", 1, None, "expected \"}\""),
         (
@@ -343,7 +348,7 @@ fn mistakes_are_refused_with_line_and_path() {
         ("{\"a\u{7}b\": 1}", 1, None, "unexpected control character"),
         ("{\"\\ud800x\": 1}", 1, None, "unknown escape"),
     ] {
-        let error = refused(text);
+        let error = parse_error(text);
         assert_eq!(error.line(), Some(line), "{text}: {error}");
         assert_eq!(error.path(), path, "{text}: {error}");
         assert!(error.to_string().contains(part), "{text}: {error}");
@@ -351,9 +356,9 @@ fn mistakes_are_refused_with_line_and_path() {
 }
 
 #[test]
-fn bounds_hold_and_no_depth_overflows_the_stack() {
+fn size_and_nesting_limits_are_enforced() {
     let many = |n: usize, one: &str| one.repeat(n);
-    let kind = |text: &str| refused(text).kind();
+    let kind = |text: &str| parse_error(text).kind();
     assert_eq!(
         kind(&many(POLICY_TEXT_BYTES_MAX + 1, " ")),
         PolicyErrorKind::TextTooLong
@@ -401,8 +406,8 @@ fn bounds_hold_and_no_depth_overflows_the_stack() {
 }
 
 #[test]
-fn an_error_repeats_little_of_the_text() {
-    let error = refused(&format!(
+fn errors_truncate_quoted_text() {
+    let error = parse_error(&format!(
         "path \"{}\" {{ {} = 1 }}",
         "x".repeat(900),
         "y".repeat(900)

@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 
-use super::reference::{Model, granted, text_of};
+use super::reference::{Model, granted, to_hcl};
 use super::*;
 use crate::policy::decide::is_canonical;
 use crate::types::{Path, PolicyName};
@@ -79,28 +79,28 @@ fn models() -> impl Strategy<Value = Vec<Model>> {
     reason = "the environment sets how long the test runs"
 )]
 fn triples() -> usize {
-    let asked = std::env::var("TENURE_POLICY_TRIPLES").ok();
-    asked.map_or(TRIPLES_DEFAULT, |text| text.parse().unwrap())
+    let requested = std::env::var("TENURE_POLICY_TRIPLES").ok();
+    requested.map_or(TRIPLES_DEFAULT, |text| text.parse().unwrap())
 }
 
 #[test]
-fn the_index_decides_as_the_reference_does() {
+fn index_agrees_with_the_reference() {
     let paths = paths();
     let per_case = paths.len() * Operation::ALL.len();
     let cases = u32::try_from(triples().div_ceil(per_case)).unwrap();
     let mut runner = proptest::test_runner::TestRunner::new(ProptestConfig::with_cases(cases));
     let outcome = runner.run(&models(), |models| {
-        let texts: Vec<_> = models.iter().map(text_of).collect();
+        let texts: Vec<_> = models.iter().map(to_hcl).collect();
         let acl = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         for path in &paths {
             let (one, list) = (granted(&models, path, false), granted(&models, path, true));
             for operation in Operation::ALL {
-                let granted = if operation.lists() { &list } else { &one };
+                let granted = if operation.is_list() { &list } else { &one };
                 let has = |one| granted.as_ref().is_some_and(|all| all.contains(&one));
                 let decision = acl.decide(path, operation, None);
                 prop_assert_eq!(
                     decision.allowed(),
-                    has(operation.needs()),
+                    has(operation.required_capability()),
                     "{} {:?}",
                     path,
                     operation
@@ -115,13 +115,13 @@ fn the_index_decides_as_the_reference_does() {
             }
             // The reported capabilities agree with the decisions.
             if !path.ends_with('/') {
-                let mut shown: Vec<_> = one.iter().flatten().map(|one| one.as_str()).collect();
-                shown.sort_unstable();
-                shown.dedup();
-                let expected = if shown.is_empty() {
+                let mut names: Vec<_> = one.iter().flatten().map(|one| one.as_str()).collect();
+                names.sort_unstable();
+                names.dedup();
+                let expected = if names.is_empty() {
                     vec!["deny"]
                 } else {
-                    shown
+                    names
                 };
                 prop_assert_eq!(acl.capabilities(path), expected);
             }
@@ -154,8 +154,8 @@ fn spellings(path: &str) -> Vec<String> {
 
 proptest! {
     #[test]
-    fn no_spelling_of_a_path_is_decided_on(models in models(), path in "[ab+*]{1,2}(/[ab+*]{1,2}){0,3}") {
-        let texts: Vec<_> = models.iter().map(text_of).collect();
+    fn non_canonical_paths_are_always_denied(models in models(), path in "[ab+*]{1,2}(/[ab+*]{1,2}){0,3}") {
+        let texts: Vec<_> = models.iter().map(to_hcl).collect();
         let some = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         let root = Acl::compile(&[&Policy::root()], None, UnixMillis::new(0));
         let all = acl(&["path \"*\" { capabilities = [\"read\", \"list\", \"sudo\"] }"]);
@@ -164,7 +164,7 @@ proptest! {
                 for acl in [&some, &root, &all] {
                     let decision = acl.decide(spelling, operation, None);
                     prop_assert!(!decision.allowed() && !decision.sudo(), "{:?}", spelling);
-                    prop_assert_eq!(decision.refusal(), Some(Refusal::Path));
+                    prop_assert_eq!(decision.deny_reason(), Some(DenyReason::Path));
                 }
             }
         }
@@ -178,21 +178,21 @@ proptest! {
     /// Guards against checking a `*` rule only one level down, where a deny on just that level
     /// would hide it.
     #[test]
-    fn whoever_may_do_something_in_a_folder_reaches_it(models in models()) {
-        let texts: Vec<_> = models.iter().map(text_of).collect();
+    fn access_to_a_path_counts_for_all_its_prefixes(models in models()) {
+        let texts: Vec<_> = models.iter().map(to_hcl).collect();
         let acl = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         for path in paths() {
             let allowed = Operation::ALL.iter().any(|one| allows(&acl, *one, &path));
-            let mut folder = path.as_str();
-            while let Some((above, _)) = folder.rsplit_once('/').filter(|_| allowed) {
-                prop_assert!(acl.reaches(above), "{} {}", above, path);
-                folder = above;
+            let mut prefix = path.as_str();
+            while let Some((parent, _)) = prefix.rsplit_once('/').filter(|_| allowed) {
+                prop_assert!(acl.allows_any_under(parent), "{} {}", parent, path);
+                prefix = parent;
             }
         }
     }
 
     #[test]
-    fn another_case_or_an_escape_is_another_path(path in "[a-d]{1,3}(/[a-d]{1,3}){0,3}") {
+    fn case_and_escapes_are_not_normalized(path in "[a-d]{1,3}(/[a-d]{1,3}){0,3}") {
         let acl = acl(&[&format!("path {path:?} {{ capabilities = [\"read\"] }}")]);
         prop_assert!(allows(&acl, Operation::Read, &path));
         for other in [
@@ -210,7 +210,7 @@ proptest! {
     }
 
     #[test]
-    fn canonical_is_what_a_path_is(text in "[a./+*%\\n\u{85}ü ]{0,10}") {
+    fn is_canonical_agrees_with_path_parse(text in "[a./+*%\\n\u{85}ü ]{0,10}") {
         let is_path = Path::parse(&text).is_ok();
         prop_assert_eq!(is_canonical(&text) && !text.ends_with('/'), is_path);
         if is_path {
@@ -219,7 +219,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_makes_root(name in "[ \t]*[rR][oO][oO][tT][ \t]*", other in ".{0,12}") {
+    fn no_policy_text_grants_root(name in "[ \t]*[rR][oO][oO][tT][ \t]*", other in ".{0,12}") {
         for name in [&name, &other] {
             let texts = [
                 format!("name = {name:?} path \"a\" {{ capabilities = [\"sudo\"] }}"),

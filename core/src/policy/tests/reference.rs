@@ -8,7 +8,7 @@ use super::*;
 /// A policy as a list of paths and their capabilities.
 pub(super) type Model = Vec<(String, Vec<Capability>)>;
 
-pub(super) fn text_of(model: &Model) -> String {
+pub(super) fn to_hcl(model: &Model) -> String {
     let rule = |(path, capabilities): &(String, Vec<Capability>)| {
         let names: Vec<_> = capabilities
             .iter()
@@ -79,14 +79,14 @@ fn precedence(a: &str, b: &str) -> Ordering {
 /// Returns the capabilities on `path`, reduced to `deny` if that is among them. Returns `None` if
 /// no rule matches.
 pub(super) fn granted(models: &[Model], path: &str, list: bool) -> Option<Vec<Capability>> {
-    let bare = path.strip_suffix('/').unwrap_or(path);
-    let folder = format!("{bare}/");
-    let tries = match list {
+    let without_slash = path.strip_suffix('/').unwrap_or(path);
+    let with_slash = format!("{without_slash}/");
+    let lookups = match list {
         true => vec![
-            (true, &*folder),
-            (true, bare),
-            (false, &*folder),
-            (false, bare),
+            (true, &*with_slash),
+            (true, without_slash),
+            (false, &*with_slash),
+            (false, without_slash),
         ],
         false => vec![(true, path), (false, path)],
     };
@@ -96,7 +96,7 @@ pub(super) fn granted(models: &[Model], path: &str, list: bool) -> Option<Vec<Ca
             .flatten()
             .map(|(p, c)| (p.strip_prefix('/').unwrap_or(p), c))
     };
-    let winner = tries.into_iter().find_map(|(exact, path)| {
+    let winner = lookups.into_iter().find_map(|(exact, path)| {
         let path: Vec<char> = path.chars().collect();
         rules()
             .map(|(pattern, _)| pattern)

@@ -71,9 +71,9 @@ fn directives_are_filled() {
 }
 
 #[test]
-fn what_cannot_be_filled_is_skipped() {
+fn rules_that_cannot_be_filled_are_skipped() {
     let joe = identity("joe");
-    let bare = Identity::default();
+    let empty = Identity::default();
     for template in [
         "s/{{identity.entity.metadata.none}}*",
         "s/{{identity.entity.aliases.none.name}}*",
@@ -88,14 +88,14 @@ fn what_cannot_be_filled_is_skipped() {
         assert!(!reads(template, Some(&joe), "s/"), "{template}");
         assert!(!reads(template, Some(&joe), "s/x"), "{template}");
     }
-    assert!(!reads("s/{{identity.entity.name}}*", Some(&bare), "s/x"));
+    assert!(!reads("s/{{identity.entity.name}}*", Some(&empty), "s/x"));
     // The policy's other rules still apply.
     let text = "path \"s/{{identity.entity.id}}\" { capabilities = [\"read\"] } path \"a\" { capabilities = [\"read\"] }";
     assert!(allows(&acl(&[text]), Read, "a"));
 }
 
 #[test]
-fn a_value_stands_for_itself() {
+fn substituted_values_are_literal() {
     // Wildcard characters in a substituted value are literal in every position.
     for (name, template, yes, no) in [
         ("+", "s/{{identity.entity.name}}/a", "s/+/a", "s/x/a"),
@@ -145,7 +145,7 @@ fn a_value_stands_for_itself() {
 }
 
 #[test]
-fn bad_templates_are_refused() {
+fn invalid_templates_are_rejected() {
     for (path, part) in [
         ("a/{{identity.entity.id", "unbalanced braces"),
         ("a/identity.entity.id}}", "unbalanced braces"),
@@ -171,7 +171,7 @@ fn bad_templates_are_refused() {
 }
 
 #[test]
-fn a_rule_that_grants_nothing_is_told() {
+fn ineffective_rules_produce_warnings() {
     let warnings = |text: &str| parse(text).unwrap().warnings().join("|");
     for (text, part) in [
         (

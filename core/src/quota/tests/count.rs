@@ -3,13 +3,13 @@ use proptest::prelude::*;
 use crate::{
     lease::{self, GrantLease, GrantRequest, RenewLease, RevokeLease, RevokePrefix},
     quota::{
-        DeleteLeaseCount, LeaseCount, ReadLeaseCount, WriteLeaseCount, delete_lease_count,
-        read_lease_count, search, write_lease_count,
+        DeleteLeaseCount, LeaseCount, ReadLeaseCount, WriteLeaseCount, count_existing,
+        delete_lease_count, read_lease_count, write_lease_count,
     },
     state::{Leases, Tokens, View},
     testing::cases,
     token::{
-        self, CreateRequest, Cursor, Progress, Target, authorize, clean_up, identify,
+        self, CreateRequest, TokenTarget, TreeCursor, TreeProgress, authorize, clean_up, identify,
         tests::{TestCluster, policies},
     },
     types::{LeaseId, Path, Secret, TokenId, Ttl, TtlRequest, limits::CLEANUP_ROWS_MAX},
@@ -83,18 +83,18 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-struct Walk {
-    world: TestCluster,
+struct Simulation {
+    cluster: TestCluster,
     root: TokenId,
     tokens: Vec<TokenId>,
     leases: Vec<(usize, LeaseId)>,
 }
 
-impl Walk {
+impl Simulation {
     fn new(seed: u64) -> Self {
-        let (world, root) = TestCluster::with_root(seed);
+        let (cluster, root) = TestCluster::with_root(seed);
         Self {
-            world,
+            cluster,
             tokens: vec![root.clone()],
             root,
             leases: Vec::new(),
@@ -107,7 +107,7 @@ impl Walk {
 
     fn set(&mut self, quota: usize, max: u64) {
         let root = self.root.clone();
-        let set = self.world.commit(|context, random| {
+        let set = self.cluster.commit(|context, random| {
             let action = WriteLeaseCount {
                 name: Self::name(quota),
                 path: QUOTAS[quota].to_owned(),
@@ -120,7 +120,7 @@ impl Walk {
     }
 
     fn read(&self, quota: usize) -> Option<LeaseCount> {
-        let read = self.world.read(|context| {
+        let read = self.cluster.read(|context| {
             let caller = identify(context, &self.root)?;
             let action = ReadLeaseCount(Self::name(quota));
             read_lease_count(&authorize(context, &caller, action)?)
@@ -134,11 +134,11 @@ impl Walk {
         }
     }
 
-    fn search(&mut self, steps: usize) {
+    fn scan(&mut self, steps: usize) {
         for _ in 0..steps {
             let step = self
-                .world
-                .commit(|context, random| search(context.view, CLEANUP_ROWS_MAX, random));
+                .cluster
+                .commit(|context, random| count_existing(context.view, CLEANUP_ROWS_MAX, random));
             step.unwrap();
         }
     }
@@ -149,9 +149,9 @@ impl Walk {
             let quota = QUOTAS[quota];
             quota.is_empty() || path == quota || path.starts_with(&format!("{quota}/"))
         };
-        let leases = self.world.rows::<Leases>().into_iter();
+        let leases = self.cluster.rows::<Leases>().into_iter();
         let leases = leases.filter(|row| covers(row.value.id.path().as_str()));
-        let tokens = self.world.rows::<Tokens>().into_iter();
+        let tokens = self.cluster.rows::<Tokens>().into_iter();
         let tokens =
             tokens.filter(|row| row.value.path != "auth/token/root" && covers(&row.value.path));
         (leases.count() + tokens.count()) as u64
@@ -159,7 +159,7 @@ impl Walk {
 
     fn grant(&mut self, owner: usize, under: &str, ttl: TtlRequest) -> &'static str {
         let id = self.tokens[owner].clone();
-        let granted = self.world.commit(|context, random| {
+        let granted = self.cluster.commit(|context, random| {
             let caller = identify(context, &id)?;
             let request = GrantRequest {
                 payload: Secret::new(Vec::new()),
@@ -186,7 +186,10 @@ impl Walk {
             ..CreateRequest::default()
         };
         let caller = self.tokens[parent].clone();
-        self.world.create(&caller, request).ok().map(|made| made.id)
+        self.cluster
+            .create(&caller, request)
+            .ok()
+            .map(|created| created.id)
     }
 
     fn run(&mut self, step: &Step) {
@@ -194,14 +197,14 @@ impl Walk {
             Step::SetQuota { quota, max } => self.set(quota, max),
             Step::DropQuota(quota) => {
                 let root = self.root.clone();
-                let dropped = self.world.commit(|context, random| {
+                let dropped = self.cluster.commit(|context, random| {
                     let caller = identify(context, &root)?;
                     let action = DeleteLeaseCount(Self::name(quota));
                     delete_lease_count(&authorize(context, &caller, action)?, random)
                 });
                 dropped.unwrap();
             }
-            Step::Search(steps) => self.search(steps),
+            Step::Search(steps) => self.scan(steps),
             Step::Token { parent, minutes } => {
                 let parent = parent % self.tokens.len();
                 if let Some(id) = self.create(parent, minutes, None) {
@@ -213,11 +216,14 @@ impl Walk {
                 if token == 0 {
                     return;
                 }
-                let (root, target) = (self.root.clone(), Target::Id(self.tokens[token].clone()));
+                let (root, target) = (
+                    self.root.clone(),
+                    TokenTarget::Id(self.tokens[token].clone()),
+                );
                 if matches!(step, Step::RevokeToken(_)) {
-                    self.world.revoke(&root, target).unwrap();
+                    self.cluster.revoke(&root, target).unwrap();
                 } else {
-                    let _ = self.world.revoke_orphan(&root, target);
+                    let _ = self.cluster.revoke_orphan(&root, target);
                 }
             }
             Step::UseUp(parent) => self.use_up(parent),
@@ -238,7 +244,7 @@ impl Walk {
                 };
                 let (owner, id) = self.leases[at].clone();
                 let caller = self.tokens[owner].clone();
-                let _ = self.world.commit(|context, random| {
+                let _ = self.cluster.commit(|context, random| {
                     let caller = identify(context, &caller)?;
                     let action = RenewLease(id.clone(), minutes(count));
                     lease::renew(&authorize(context, &caller, action)?, random)
@@ -249,7 +255,7 @@ impl Walk {
                     return;
                 };
                 let (root, id) = (self.root.clone(), self.leases[at].1.clone());
-                let _ = self.world.commit(|context, random| {
+                let _ = self.cluster.commit(|context, random| {
                     let caller = identify(context, &root)?;
                     let action = RevokeLease(id.clone());
                     lease::revoke(&authorize(context, &caller, action)?, random)
@@ -258,15 +264,15 @@ impl Walk {
             Step::RevokePrefix { path: prefix, by } => {
                 let by = by.map_or(0, |by| by % self.tokens.len());
                 let by = self.tokens[by].clone();
-                let _ = self.world.commit(|context, random| {
+                let _ = self.cluster.commit(|context, random| {
                     let caller = identify(context, &by)?;
                     let action = RevokePrefix::Allowed(path(PATHS[prefix]));
                     lease::revoke_prefix(&authorize(context, &caller, action)?, random)
                 });
             }
-            Step::Wait(count) => self.world.wait(&format!("{count}m")),
+            Step::Wait(count) => self.cluster.wait(&format!("{count}m")),
             Step::Expire(limit) => {
-                self.world.expire(limit);
+                self.cluster.expire(limit);
             }
             Step::CleanUp(steps) => self.clean_up(steps),
         }
@@ -279,8 +285,8 @@ impl Walk {
         let Some(id) = self.create(parent, None, Some(2)) else {
             return;
         };
-        let world = &mut self.world;
-        let granted = world.commit(|context, random| {
+        let cluster = &mut self.cluster;
+        let granted = cluster.commit(|context, random| {
             let caller = identify(context, &id)?;
             let spent = token::spend_use(context, &caller, random)?;
             let mut plan = spent;
@@ -302,7 +308,7 @@ impl Walk {
         let Ok(Some(lease)) = granted else {
             return;
         };
-        let ended = world.commit(|context, random| {
+        let revocation = cluster.commit(|context, random| {
             let caller = identify(context, &id)?;
             let spent = token::spend_use(context, &caller, random)?;
             let mut txn = spent.txn;
@@ -311,25 +317,25 @@ impl Walk {
             txn.append(revoked.txn);
             Ok::<_, lease::LeaseError>(token::Plan { txn, response: () })
         });
-        ended.unwrap();
+        revocation.unwrap();
     }
 
     fn clean_up(&mut self, steps: usize) {
-        if let Some(prefix) = self.world.revocations.next_prefix(None).cloned() {
-            self.world.clean_up_prefix(&prefix, steps);
+        if let Some(prefix) = self.cluster.revocations.next_prefix(None).cloned() {
+            self.cluster.clean_up_prefix(&prefix, steps);
         }
-        if let Some(marker) = self.world.revocations.next_marker(None).copied() {
-            self.world.sweep(&marker);
+        if let Some(marker) = self.cluster.revocations.next_marker(None).copied() {
+            self.cluster.sweep(&marker);
         }
-        let Some(top) = self.world.revocations.next_tombstone(None).copied() else {
+        let Some(top) = self.cluster.revocations.next_tombstone(None).copied() else {
             return;
         };
-        let mut cursor = Cursor::default();
+        let mut cursor = TreeCursor::default();
         for _ in 0..steps {
             let next = self
-                .world
+                .cluster
                 .commit(|context, _| clean_up(context, &top, cursor, CLEANUP_ROWS_MAX));
-            let Progress::More(next) = next.unwrap() else {
+            let TreeProgress::More(next) = next.unwrap() else {
                 return;
             };
             cursor = next;
@@ -359,99 +365,99 @@ proptest! {
     /// subtracting a lease twice if one transaction removes it twice, and subtracting an older
     /// record that the initial scan has not reached.
     #[test]
-    fn counters_are_what_is_stored(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
-        let mut walk = Walk::new(seed);
+    fn counters_match_the_stored_records(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
+        let mut sim = Simulation::new(seed);
         let mut full = [false; QUOTAS.len()];
         for step in &steps {
-            let before: Vec<_> = (0..QUOTAS.len()).map(|quota| walk.stored(quota)).collect();
+            let before: Vec<_> = (0..QUOTAS.len()).map(|quota| sim.stored(quota)).collect();
             for (quota, full) in full.iter_mut().enumerate() {
-                *full = walk.read(quota).is_some_and(|read| {
+                *full = sim.read(quota).is_some_and(|read| {
                     !read.quota.counting && read.count >= read.quota.max
                 });
             }
-            walk.run(step);
-            walk.check();
+            sim.run(step);
+            sim.check();
             // Nothing is created under a full quota.
             for (quota, full) in full.iter().enumerate() {
                 if *full {
-                    prop_assert!(walk.stored(quota) <= before[quota], "{:?}", step);
+                    prop_assert!(sim.stored(quota) <= before[quota], "{:?}", step);
                 }
             }
         }
-        walk.search(400);
+        sim.scan(400);
         for quota in 0..QUOTAS.len() {
-            prop_assert!(walk.read(quota).is_none_or(|read| !read.quota.counting));
+            prop_assert!(sim.read(quota).is_none_or(|read| !read.quota.counting));
         }
-        walk.check();
-        walk.world.wait("200000h");
-        walk.world.settle();
-        walk.check();
+        sim.check();
+        sim.cluster.wait("200000h");
+        sim.cluster.run_all_cleanup();
+        sim.check();
     }
 }
 
 #[test]
-fn a_full_quota_refuses_and_its_siblings_do_not_notice() {
-    let mut walk = Walk::new(1);
-    assert_eq!(walk.grant(0, "a", TtlRequest::Default), "OK");
-    walk.set(1, 2);
-    assert!(walk.read(1).unwrap().quota.counting);
-    walk.search(5);
-    assert_eq!(walk.read(1).unwrap().count, 1);
-    assert_eq!(walk.grant(0, "a/b/c", TtlRequest::Default), "OK");
-    assert_eq!(walk.grant(0, "a", TtlRequest::Default), "QUOTA_EXCEEDED");
-    assert_eq!(walk.grant(0, "a/x", TtlRequest::Default), "QUOTA_EXCEEDED");
-    assert_eq!(walk.grant(0, "ab", TtlRequest::Default), "OK");
+fn full_quota_rejects_only_the_paths_it_covers() {
+    let mut sim = Simulation::new(1);
+    assert_eq!(sim.grant(0, "a", TtlRequest::Default), "OK");
+    sim.set(1, 2);
+    assert!(sim.read(1).unwrap().quota.counting);
+    sim.scan(5);
+    assert_eq!(sim.read(1).unwrap().count, 1);
+    assert_eq!(sim.grant(0, "a/b/c", TtlRequest::Default), "OK");
+    assert_eq!(sim.grant(0, "a", TtlRequest::Default), "QUOTA_EXCEEDED");
+    assert_eq!(sim.grant(0, "a/x", TtlRequest::Default), "QUOTA_EXCEEDED");
+    assert_eq!(sim.grant(0, "ab", TtlRequest::Default), "OK");
     // Raising the maximum applies immediately and keeps the count.
-    walk.set(1, 3);
-    assert!(!walk.read(1).unwrap().quota.counting);
-    assert_eq!(walk.grant(0, "a", TtlRequest::Default), "OK");
-    assert_eq!(walk.grant(0, "a", TtlRequest::Default), "QUOTA_EXCEEDED");
-    walk.run(&Step::Revoke(0));
-    assert_eq!(walk.grant(0, "a", TtlRequest::Default), "OK");
+    sim.set(1, 3);
+    assert!(!sim.read(1).unwrap().quota.counting);
+    assert_eq!(sim.grant(0, "a", TtlRequest::Default), "OK");
+    assert_eq!(sim.grant(0, "a", TtlRequest::Default), "QUOTA_EXCEEDED");
+    sim.run(&Step::Revoke(0));
+    assert_eq!(sim.grant(0, "a", TtlRequest::Default), "OK");
 }
 
 #[test]
-fn tokens_count_by_the_path_that_made_them() {
-    let mut walk = Walk::new(2);
-    walk.set(4, 2);
-    walk.search(5);
-    assert!(walk.create(0, None, None).is_some());
-    let made = walk.create(0, None, None).unwrap();
-    assert!(walk.create(0, None, None).is_none());
-    let (root, target) = (walk.root.clone(), Target::Id(made));
-    walk.world.revoke(&root, target).unwrap();
-    assert!(walk.create(0, None, None).is_some());
+fn tokens_count_under_their_source_path() {
+    let mut sim = Simulation::new(2);
+    sim.set(4, 2);
+    sim.scan(5);
+    assert!(sim.create(0, None, None).is_some());
+    let created = sim.create(0, None, None).unwrap();
+    assert!(sim.create(0, None, None).is_none());
+    let (root, target) = (sim.root.clone(), TokenTarget::Id(created));
+    sim.cluster.revoke(&root, target).unwrap();
+    assert!(sim.create(0, None, None).is_some());
 }
 
 /// Grants under a quota depend on its creation counter but not its removal counter. Other grants
 /// depend on neither.
 #[test]
 fn only_grants_under_one_quota_contend() {
-    let mut walk = Walk::new(3);
-    walk.set(1, 100);
-    walk.search(5);
-    assert_eq!(walk.grant(0, "a", TtlRequest::Default), "OK");
-    let made = [
+    let mut sim = Simulation::new(3);
+    sim.set(1, 100);
+    sim.scan(5);
+    assert_eq!(sim.grant(0, "a", TtlRequest::Default), "OK");
+    let created = [
         2,
-        <crate::state::LeaseQuotasMade as crate::state::Table>::ID,
+        <crate::state::LeaseQuotaCreations as crate::state::Table>::ID,
     ];
-    let ended = [
+    let removed = [
         2,
-        <crate::state::LeaseQuotasEnded as crate::state::Table>::ID,
+        <crate::state::LeaseQuotaRemovals as crate::state::Table>::ID,
     ];
-    let reads = |walk: &mut Walk, under: &str| {
-        let view = View::new(&walk.world.store, &walk.world.barrier);
+    let reads = |sim: &mut Simulation, under: &str| {
+        let view = View::new(&sim.cluster.store, &sim.cluster.barrier);
         let context = crate::token::Context {
             view: &view,
-            revocations: &walk.world.revocations,
-            cache: &walk.world.cache,
-            ttl: &walk.world.ttl,
-            now: walk.world.now,
-            sent: &(),
+            revocations: &sim.cluster.revocations,
+            cache: &sim.cluster.cache,
+            ttl: &sim.cluster.ttl,
+            now: sim.cluster.now,
+            parameters: &(),
             remote: None,
             wrap_ttl: None,
         };
-        let caller = identify(context, &walk.root).unwrap();
+        let caller = identify(context, &sim.root).unwrap();
         let action = GrantLease(path(under));
         let permit = authorize(context, &caller, action).unwrap();
         let request = GrantRequest {
@@ -461,10 +467,10 @@ fn only_grants_under_one_quota_contend() {
         };
         let mut random = crate::testing::TestRandom::new(9);
         let mut plan = lease::grant(&permit, request, &mut random).unwrap();
-        crate::quota::settle(&view, &mut plan.txn, &mut random).unwrap();
+        crate::quota::apply_tally(&view, &mut plan.txn, &mut random).unwrap();
         let keys = view.into_reads().keys;
-        [made, ended].map(|table| keys.iter().any(|key| key.starts_with(&table)))
+        [created, removed].map(|table| keys.iter().any(|key| key.starts_with(&table)))
     };
-    assert_eq!(reads(&mut walk, "a"), [true, false]);
-    assert_eq!(reads(&mut walk, "b"), [false, false]);
+    assert_eq!(reads(&mut sim, "a"), [true, false]);
+    assert_eq!(reads(&mut sim, "b"), [false, false]);
 }

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use crate::{
-    quota::{QuotaPath, RateRules, Rule, Verdict, Window},
+    quota::{QuotaPath, RateDecision, RateRule, RateRules, RateWindow},
     state::{RateLimitRecord, RateLimitsRecord},
     testing::cases,
     types::{Path, Ttl},
@@ -29,12 +29,12 @@ fn record(paths: &[&str], exempt: &[&str]) -> RateLimitsRecord {
 /// Guards against string prefix matching, under which the exempt `a/b/free` would cover
 /// `a/b/freer`.
 #[test]
-fn the_longest_path_of_whole_segments_decides() {
+fn longest_whole_segment_prefix_applies() {
     let rules = RateRules::new(&record(
         &["a", "a/b/", "c/*", "auth/token/create"],
         &["a/b/free"],
     ));
-    for (path, wanted) in [
+    for (path, expected) in [
         ("a", Some(0)),
         ("a/x", Some(0)),
         ("a/", Some(0)),
@@ -52,10 +52,10 @@ fn the_longest_path_of_whole_segments_decides() {
         ("", None),
         ("//", None),
     ] {
-        assert_eq!(rules.rule(path).map(|rule| rule.id), wanted, "{path}");
+        assert_eq!(rules.rule(path).map(|rule| rule.id), expected, "{path}");
     }
     let rules = RateRules::new(&record(&["", "a"], &[]));
-    for (path, wanted) in [
+    for (path, expected) in [
         ("", 0),
         ("x", 0),
         ("x/y", 0),
@@ -63,13 +63,17 @@ fn the_longest_path_of_whole_segments_decides() {
         ("a//b", 1),
         ("ab", 0),
     ] {
-        assert_eq!(rules.rule(path).map(|rule| rule.id), Some(wanted), "{path}");
+        assert_eq!(
+            rules.rule(path).map(|rule| rule.id),
+            Some(expected),
+            "{path}"
+        );
     }
 }
 
 #[test]
-fn a_path_of_a_quota_is_whole_segments() {
-    for (text, bare) in [
+fn quota_paths_consist_of_whole_segments() {
+    for (text, normalized) in [
         ("", ""),
         ("*", ""),
         ("/", ""),
@@ -79,7 +83,7 @@ fn a_path_of_a_quota_is_whole_segments() {
         ("a/b", "a/b"),
     ] {
         let path = QuotaPath::parse(text).unwrap();
-        assert_eq!((path.bare(), path.as_str()), (bare, text));
+        assert_eq!((path.normalized(), path.as_str()), (normalized, text));
     }
     for text in [
         "a*", "*a", "a/*/b", "+", "a/+/b", "//", "a//b", "a/**", "../a", "/a",
@@ -90,26 +94,27 @@ fn a_path_of_a_quota_is_whole_segments() {
 
 #[test]
 fn a_block_outlasts_the_interval() {
-    let rule = Rule {
+    let rule = RateRule {
         id: 1,
         rate: 2,
         interval_ms: 1_000,
         block_ms: Some(5_000),
     };
-    let mut window = Window::default();
-    let taken = [0, 1, 2, 900, 1_500, 5_001, 5_002, 5_003].map(|now| window.take(&rule, now));
-    use Verdict::{Refused, Served};
-    let wanted = [
-        Served(1),
-        Served(0),
-        Refused(5_000),
-        Refused(4_102),
-        Refused(3_502),
-        Refused(1),
-        Served(1),
-        Served(0),
+    let mut window = RateWindow::default();
+    let decisions =
+        [0, 1, 2, 900, 1_500, 5_001, 5_002, 5_003].map(|now| window.try_acquire(&rule, now));
+    use RateDecision::{Allowed, Rejected};
+    let expected = [
+        Allowed(1),
+        Allowed(0),
+        Rejected(5_000),
+        Rejected(4_102),
+        Rejected(3_502),
+        Rejected(1),
+        Allowed(1),
+        Allowed(0),
     ];
-    assert_eq!(taken, wanted);
+    assert_eq!(decisions, expected);
 }
 
 proptest! {
@@ -117,20 +122,20 @@ proptest! {
 
     /// Compares the window with a straightforward model.
     #[test]
-    fn windows_serve_as_the_model_says(
+    fn window_matches_the_model(
         rate in 1u32..5,
         interval_ms in 1u64..50,
         block_ms in prop::option::of(1u64..100),
         waits in prop::collection::vec(0u64..30, 1..200),
     ) {
-        let rule = Rule { id: 0, rate, interval_ms, block_ms };
-        let (mut window, mut now) = (Window::default(), 1_000);
+        let rule = RateRule { id: 0, rate, interval_ms, block_ms };
+        let (mut window, mut now) = (RateWindow::default(), 1_000);
         let (mut began, mut served, mut blocked) = (None::<u64>, 0u32, 0u64);
         for wait in waits {
             now += wait;
-            let verdict = window.take(&rule, now);
+            let decision = window.try_acquire(&rule, now);
             if now < blocked {
-                prop_assert_eq!(verdict, Verdict::Refused(blocked - now));
+                prop_assert_eq!(decision, RateDecision::Rejected(blocked - now));
                 continue;
             }
             if began.is_none_or(|at| now >= at + interval_ms) {
@@ -139,14 +144,14 @@ proptest! {
             let ends = began.unwrap() + interval_ms;
             if served < rate {
                 served += 1;
-                prop_assert_eq!(verdict, Verdict::Served(rate - served));
+                prop_assert_eq!(decision, RateDecision::Allowed(rate - served));
             } else {
                 blocked = block_ms.map_or(0, |block| now + block);
-                prop_assert_eq!(verdict, Verdict::Refused(ends.max(blocked) - now));
+                prop_assert_eq!(decision, RateDecision::Rejected(ends.max(blocked) - now));
             }
             // An expired window behaves like a new one.
-            if window.is_over(now) {
-                prop_assert_eq!(window.take(&rule, now), Window::default().take(&rule, now));
+            if window.is_expired(now) {
+                prop_assert_eq!(window.try_acquire(&rule, now), RateWindow::default().try_acquire(&rule, now));
             }
         }
     }

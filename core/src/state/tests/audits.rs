@@ -3,9 +3,9 @@
 use super::*;
 
 #[test]
-fn the_headers_of_audits_keep_their_bytes() {
+fn audited_headers_encoding_is_stable() {
     let headers = [("x-a".to_owned(), true), ("x-b".to_owned(), false)].into();
-    same::<AuditedHeaders>(&(), &headers);
+    assert_round_trip::<AuditedHeaders>(&(), &headers);
     assert_eq!(hex::encode(key_of::<AuditedHeaders>(&())), "024a");
     let bytes = hex::encode(&*AuditedHeaders::encode(&headers));
     assert_eq!(bytes, "080112070a03782d61100112050a03782d62");

@@ -20,7 +20,7 @@ fn record() -> BackendRecord {
 }
 
 #[test]
-fn records_of_backends_come_back() {
+fn backend_records_round_trip() {
     let empty = BackendRecord {
         name: String::new(),
         data: Secret::new(Vec::new()),
@@ -36,21 +36,21 @@ fn records_of_backends_come_back() {
 }
 
 #[test]
-fn equal_names_of_other_mounts_and_kinds_have_other_keys() {
+fn keys_differ_by_mount_kind_and_name() {
     let barrier = barrier();
     let mount = |byte| MountId::from_slice(&[byte; 16]).unwrap();
-    let key = |of, kind, name| BackendKey::new(&barrier, mount(of), kind, name);
+    let key = |mount_byte, kind, name| BackendKey::new(&barrier, mount(mount_byte), kind, name);
     assert_eq!(key(1, 1, "a"), key(1, 1, "a"));
     assert_ne!(key(1, 1, "a").name, key(2, 1, "a").name);
     assert_ne!(key(1, 1, "a"), key(1, 2, "a"));
     assert_ne!(key(1, 1, "a"), key(1, 1, "b"));
-    let member = |of| key(1, 1, of).member(&barrier, "x");
+    let member = |mount_byte| key(1, 1, mount_byte).member(&barrier, "x");
     assert_eq!(member("a").name, key(1, 1, "a").name);
     assert_ne!(member("a").member, member("b").member);
 }
 
 #[test]
-fn the_bytes_of_backends_are_frozen() {
+fn backend_encoding_is_stable() {
     let encoded = BackendRows::encode(&record());
     assert_eq!(hex::encode(encoded.as_slice()), "080112016e1a020405");
     let expected = format!("0247{}02{}", "01".repeat(16), "03".repeat(16));

@@ -16,26 +16,26 @@ proptest! {
         token in token_hash(),
         (data, mount) in any::<(Vec<u8>, [u8; 16])>(),
         created in millis(),
-        unsettled_until in prop::option::of(millis()),
-        refusals: u32,
-        refused in prop::option::of((".{0,20}", millis())),
+        creation_deadline in prop::option::of(millis()),
+        failures: u32,
+        last_failure in prop::option::of((".{0,20}", millis())),
         queued in prop::option::of((0..3usize, millis())),
         max_ttl in prop::option::of(ttl()),
         issuing: bool,
     ) {
         let lease = LeaseId::issue(Path::parse("db/creds/a").unwrap(), &mut TestRandom::new(1));
         let connection = connection(mount);
-        same::<Credentials>(&key, &CredentialRecord {
+        assert_round_trip::<Credentials>(&key, &CredentialRecord {
             lease,
             mount: connection.mount,
             connection: "pg".to_owned(),
             token,
             created,
             data: Secret::new(data),
-            unsettled_until,
-            refusals,
-            refused,
-            queued: queued.map(|(stage, at)| (Stage::ENDED[stage], at)),
+            creation_deadline,
+            failures,
+            last_failure,
+            queued: queued.map(|(stage, at)| (RevocationStage::PENDING[stage], at)),
         });
         let leased = LeasedCredential {
             mount: connection.mount,
@@ -43,7 +43,7 @@ proptest! {
             issuing,
             max_ttl,
         };
-        prop_assert_eq!(LeasedCredential::of(&leased.to_proto()), Some(leased));
+        prop_assert_eq!(LeasedCredential::from_proto(&leased.to_proto()), Some(leased));
     }
 
     /// Rows sort by connection, then with revoked before expired, then by due time.
@@ -55,7 +55,7 @@ proptest! {
     ) {
         let row = |mount, stage: bool, at: u32| QueuedCredential {
             connection: connection(mount),
-            stage: if stage { Stage::Expired } else { Stage::Revoked },
+            stage: if stage { RevocationStage::Expired } else { RevocationStage::Revoked },
             at: UnixMillis::new(at.into()),
             lease: lease.clone(),
         };
@@ -63,10 +63,10 @@ proptest! {
         let keys = rows.clone().map(|row| key_of::<CredentialQueue>(&row));
         prop_assert_eq!(rows[0].cmp(&rows[1]), keys[0].cmp(&keys[1]));
         for (row, key) in rows.iter().zip(&keys) {
-            let (start, end) = CredentialQueue::in_stage(&row.connection, row.stage);
+            let (start, end) = CredentialQueue::stage_range(&row.connection, row.stage);
             prop_assert!(start <= *key && *key < end);
-            prop_assert!(CredentialQueue::is_ended(key));
-            same::<CredentialQueue>(row, &());
+            prop_assert!(CredentialQueue::awaits_revocation(key));
+            assert_round_trip::<CredentialQueue>(row, &());
         }
     }
 }

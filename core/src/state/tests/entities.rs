@@ -26,7 +26,7 @@ fn entity() -> EntityRecord {
 }
 
 #[test]
-fn entities_come_back() {
+fn entities_round_trip() {
     let plain = EntityRecord {
         disabled: false,
         metadata: Meta::default(),
@@ -35,14 +35,14 @@ fn entities_come_back() {
         ..entity()
     };
     for entity in [entity(), plain] {
-        same::<Entities>(&entity.id, &entity);
+        assert_round_trip::<Entities>(&entity.id, &entity);
     }
     let key = NameHash::from_slice(&[3; 16]).unwrap();
-    same::<EntityKeys>(&key, &entity().id);
+    assert_round_trip::<EntityKeys>(&key, &entity().id);
 }
 
 #[test]
-fn the_bytes_of_entities_are_frozen() {
+fn entity_encoding_is_stable() {
     let alias = format!(
         "0a10{}12016d1a017822060a016b1201622a060a016b12016330033804",
         "02".repeat(16)

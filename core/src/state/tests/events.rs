@@ -8,10 +8,10 @@ fn accessor() -> Accessor {
 }
 
 fn all_kinds() -> Vec<Event> {
-    let lease = LeaseId::of(Path::parse("canary/b").unwrap(), &"x".repeat(24)).unwrap();
-    let event = |kind, about| Event {
+    let lease = LeaseId::from_parts(Path::parse("canary/b").unwrap(), &"x".repeat(24)).unwrap();
+    let event = |kind, subject| Event {
         kind,
-        about,
+        subject,
         at: UnixMillis::new(7),
         token: None,
         owner: None,
@@ -22,7 +22,7 @@ fn all_kinds() -> Vec<Event> {
         token: Some(hash),
         owner: Some(accessor()),
         expires: Some(UnixMillis::new(9)),
-        ..event(EventKind::Granted, About::Lease(lease.clone()))
+        ..event(EventKind::Granted, EventSubject::Lease(lease.clone()))
     };
     vec![
         granted.clone(),
@@ -30,23 +30,23 @@ fn all_kinds() -> Vec<Event> {
             kind: EventKind::Renewed,
             ..granted
         },
-        event(EventKind::Expired, About::Lease(lease)),
+        event(EventKind::Expired, EventSubject::Lease(lease)),
         event(
             EventKind::Revoked,
-            About::Prefix(Path::parse("canary").unwrap()),
+            EventSubject::Prefix(Path::parse("canary").unwrap()),
         ),
-        event(EventKind::Revoked, About::Token(accessor())),
+        event(EventKind::Revoked, EventSubject::Token(accessor())),
     ]
 }
 
 /// Commits the events in one transaction, after `before` empty transactions.
-fn told(events: &[Event], before: u64) -> (MemoryStore, Barrier) {
+fn commit_events(events: &[Event], before: u64) -> (MemoryStore, Barrier) {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
     for _ in 0..before {
         store.commit(Vec::new());
     }
     let mut txn = Txn::default();
-    events.iter().cloned().for_each(|event| txn.tell(event));
+    events.iter().cloned().for_each(|event| txn.emit(event));
     assert!(!txn.is_empty());
     txn.seal_events(&barrier, &mut TestRandom::new(2)).unwrap();
     store.commit(txn.into_ops());
@@ -56,7 +56,7 @@ fn told(events: &[Event], before: u64) -> (MemoryStore, Barrier) {
 #[test]
 fn a_transaction_has_one_row_under_its_own_revision() {
     let events = all_kinds();
-    let (store, barrier) = told(&events, 41);
+    let (store, barrier) = commit_events(&events, 41);
     assert_eq!(store.records().len(), 1);
     let view = View::new(&store, &barrier);
     let row = view.get::<Events>(&42).unwrap().unwrap();
@@ -82,8 +82,8 @@ fn a_transaction_has_one_row_under_its_own_revision() {
 
 /// The ciphertext is bound only to the table, so the row's revision must match its key.
 #[test]
-fn a_row_under_another_revision_is_refused() {
-    let (mut store, barrier) = told(&all_kinds(), 0);
+fn row_moved_to_another_revision_is_rejected() {
+    let (mut store, barrier) = commit_events(&all_kinds(), 0);
     let row = store.records()[&key_of::<Events>(&1)].clone();
     store.tamper(key_of::<Events>(&2), row);
     let view = View::new(&store, &barrier);
@@ -94,13 +94,13 @@ fn a_row_under_another_revision_is_refused() {
 }
 
 #[test]
-fn marks_and_the_floor() {
+fn event_marks_and_floor_round_trip() {
     let mark = EventMark {
         bytes: 5,
         closed: UnixMillis::new(6),
     };
-    same::<EventMarks>(&7, &mark);
-    same::<EventFloor>(&(), &8);
+    assert_round_trip::<EventMarks>(&7, &mark);
+    assert_round_trip::<EventFloor>(&(), &8);
     assert_eq!(hex::encode(EventMarks::encode(&mark)), "080110051806");
     assert_eq!(hex::encode(EventFloor::encode(&8)), "08011008");
     assert_eq!(
@@ -115,7 +115,7 @@ fn marks_and_the_floor() {
 }
 
 #[test]
-fn the_bytes_of_events_are_frozen() {
+fn event_encoding_is_stable() {
     assert_eq!(
         hex::encode(key_of::<Events>(&0x0102)),
         "023c0000000000000102"

@@ -6,8 +6,8 @@ use super::*;
 use crate::{
     quota::QuotaPath,
     state::{
-        LeaseQuotaEndedRecord, LeaseQuotaRecord, LeaseQuotas, LeaseQuotasEnded, LeaseQuotasMade,
-        LeaseQuotasRecord, RateLimitRecord, RateLimits, RateLimitsRecord, Search,
+        LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord, LeaseQuotaRemovals,
+        LeaseQuotas, LeaseQuotasRecord, QuotaScan, RateLimitRecord, RateLimits, RateLimitsRecord,
     },
 };
 
@@ -41,42 +41,46 @@ fn lease_quotas() -> LeaseQuotasRecord {
     }
 }
 
-fn ended(search: Search) -> LeaseQuotaEndedRecord {
-    LeaseQuotaEndedRecord {
+fn removal_record(scan: QuotaScan) -> LeaseQuotaRemovalRecord {
+    LeaseQuotaRemovalRecord {
         found: 1,
-        ended: 2,
-        search,
+        removed: 2,
+        scan,
     }
 }
 
 #[test]
-fn quotas_are_read_back_as_they_were_written() {
-    same::<RateLimits>(&(), &rate_limits());
-    same::<LeaseQuotas>(&(), &lease_quotas());
-    same::<LeaseQuotasMade>(&7, &u64::MAX);
+fn quotas_round_trip() {
+    assert_round_trip::<RateLimits>(&(), &rate_limits());
+    assert_round_trip::<LeaseQuotas>(&(), &lease_quotas());
+    assert_round_trip::<LeaseQuotaCreations>(&7, &u64::MAX);
     let at = Bytes::from_static(b"at");
-    for search in [Search::Leases(at.clone()), Search::Tokens(at), Search::Done] {
-        same::<LeaseQuotasEnded>(&u64::MAX, &ended(search));
+    for scan in [
+        QuotaScan::Leases(at.clone()),
+        QuotaScan::Tokens(at),
+        QuotaScan::Done,
+    ] {
+        assert_round_trip::<LeaseQuotaRemovals>(&u64::MAX, &removal_record(scan));
     }
 }
 
 /// Every later version must be able to read stored data, so these bytes must never change.
 #[test]
-fn the_bytes_of_quotas_are_frozen() {
+fn quota_encoding_is_stable() {
     let hexed = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
-    let shown = [
+    let actual = [
         hex::encode(key_of::<RateLimits>(&())),
         hexed(RateLimits::encode(&rate_limits())),
         hex::encode(key_of::<LeaseQuotas>(&())),
         hexed(LeaseQuotas::encode(&lease_quotas())),
-        hex::encode(key_of::<LeaseQuotasMade>(&3)),
-        hexed(LeaseQuotasMade::encode(&9)),
-        hex::encode(key_of::<LeaseQuotasEnded>(&3)),
-        hexed(LeaseQuotasEnded::encode(&ended(Search::Tokens(
-            Bytes::from_static(b"k"),
-        )))),
+        hex::encode(key_of::<LeaseQuotaCreations>(&3)),
+        hexed(LeaseQuotaCreations::encode(&9)),
+        hex::encode(key_of::<LeaseQuotaRemovals>(&3)),
+        hexed(LeaseQuotaRemovals::encode(&removal_record(
+            QuotaScan::Tokens(Bytes::from_static(b"k")),
+        ))),
     ];
-    let wanted = [
+    let expected = [
         "0242",
         "080112100a016e1203612f2a18022003280430051a0162200128 06",
         "0243",
@@ -87,7 +91,7 @@ fn the_bytes_of_quotas_are_frozen() {
         "08011001180220022a016b",
     ]
     .map(|text| text.replace(' ', ""));
-    assert_eq!(shown, wanted);
+    assert_eq!(actual, expected);
 }
 
 /// A rate of 0 would reject every request, and an unknown scan stage would count nothing.
@@ -95,7 +99,7 @@ fn the_bytes_of_quotas_are_frozen() {
 fn corrupt_quotas_are_not_read() {
     let corrupt = "080112040a016e";
     assert!(RateLimits::decode(&hex::decode(format!("{corrupt}1800")).unwrap()).is_none());
-    assert!(LeaseQuotasEnded::decode(&hex::decode("08011001180220052a016b").unwrap()).is_none());
+    assert!(LeaseQuotaRemovals::decode(&hex::decode("08011001180220052a016b").unwrap()).is_none());
     assert!(LeaseQuotas::decode(b"\x08\x02").is_none());
-    assert!(LeaseQuotasMade::read_key(b"1234567").is_none());
+    assert!(LeaseQuotaCreations::read_key(b"1234567").is_none());
 }

@@ -28,7 +28,7 @@ fn mount() -> MountRecord {
         token_type: RoleTokenType::default(),
         moved_from: Path::parse("c").ok(),
         user_lockout: None,
-        audit: AuditedInClear::default(),
+        audit: AuditNonHmacKeys::default(),
         attributes: Default::default(),
         closing: false,
     }
@@ -105,32 +105,32 @@ fn name_key() -> SecretNameKey {
 }
 
 #[test]
-fn rows_come_back() {
+fn rows_round_trip() {
     let token = TokenHash::from_slice(&[9; 32]).unwrap();
-    same::<Mounts>(&(), &vec![mount()]);
-    same::<Mounts>(&(), &Vec::new());
-    same::<SecretNames>(&name_key(), &secret_name());
-    same::<Secrets>(&(id(1), name(2)), &secret());
-    same::<KvMetadatas>(&(id(1), name(2)), &metadata());
-    same::<KvVersions>(&((id(1), name(2)), u64::MAX), &secret().data);
-    same::<KvConfigs>(&id(1), &config());
-    same::<KvConfigs>(&id(1), &KvConfigRecord::default());
-    same::<Cubbyholes>(&token, &cubbyhole());
+    assert_round_trip::<Mounts>(&(), &vec![mount()]);
+    assert_round_trip::<Mounts>(&(), &Vec::new());
+    assert_round_trip::<SecretNames>(&name_key(), &secret_name());
+    assert_round_trip::<Secrets>(&(id(1), name(2)), &secret());
+    assert_round_trip::<KvMetadatas>(&(id(1), name(2)), &metadata());
+    assert_round_trip::<KvVersions>(&((id(1), name(2)), u64::MAX), &secret().data);
+    assert_round_trip::<KvConfigs>(&id(1), &config());
+    assert_round_trip::<KvConfigs>(&id(1), &KvConfigRecord::default());
+    assert_round_trip::<Cubbyholes>(&token, &cubbyhole());
     let counted = CubbyholeRecord {
         rows: 7,
         bytes: 8,
         ..CubbyholeRecord::default()
     };
-    same::<Cubbyholes>(&token, &counted);
+    assert_round_trip::<Cubbyholes>(&token, &counted);
     let key = CubbyholeSecretKey {
         token,
         name: name(2),
     };
-    same::<CubbyholeSecrets>(&key, &cubbyhole_secret());
+    assert_round_trip::<CubbyholeSecrets>(&key, &cubbyhole_secret());
 }
 
 #[test]
-fn what_is_not_whole_is_refused() {
+fn incomplete_records_are_rejected() {
     use prost::Message;
     use tenure_proto::state as proto;
     // A mount must name its backend.
@@ -186,7 +186,7 @@ fn mounts_of_older_versions_are_read() {
 
 /// The layout of cluster version 2.
 #[test]
-fn the_bytes_of_mount_attributes_are_frozen() {
+fn mount_attributes_encoding_is_stable() {
     let record = vec![MountRecord {
         attributes: crate::state::MountAttributes {
             seal_wrap: true,
@@ -207,7 +207,7 @@ fn the_bytes_of_mount_attributes_are_frozen() {
 }
 
 #[test]
-fn the_version_of_a_backend_is_1_unless_the_options_say_another() {
+fn backend_version_defaults_to_1() {
     let version = |text: &str| {
         let options = [("version".to_owned(), text.to_owned())].into();
         MountRecord { options, ..mount() }.version()
@@ -220,7 +220,7 @@ fn the_version_of_a_backend_is_1_unless_the_options_say_another() {
 }
 
 #[test]
-fn the_bytes_of_secrets_are_frozen() {
+fn secret_encoding_is_stable() {
     let method = MountRecord {
         moved_from: None,
         backend: "x".into(),

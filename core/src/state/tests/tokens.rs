@@ -25,7 +25,7 @@ fn role() -> TokenRoleRecord {
 
 /// Every later version must be able to read stored data, so these bytes must never change.
 #[test]
-fn the_bytes_of_roles_paths_and_tunings_are_frozen() {
+fn role_path_and_tuning_encodings_are_stable() {
     let chain = NameChain::from_slice(&[[7; 16], [8; 16]].concat()).unwrap();
     let names = ["07".repeat(16), "08".repeat(16)].concat();
     let hash = TokenHash::from_slice(&[3; 32]).unwrap();
@@ -44,7 +44,7 @@ fn the_bytes_of_roles_paths_and_tunings_are_frozen() {
         role: RoleName::parse("r").ok(),
     };
     let lease = LeaseRecord {
-        id: LeaseId::of(Path::parse("a").unwrap(), &"x".repeat(24)).unwrap(),
+        id: LeaseId::from_parts(Path::parse("a").unwrap(), &"x".repeat(24)).unwrap(),
         payload: Secret::new(Vec::new()),
         token: hash,
         created: UnixMillis::new(4),
@@ -57,7 +57,7 @@ fn the_bytes_of_roles_paths_and_tunings_are_frozen() {
         credential: None,
     };
     let name = NameHash::from_slice(&[7; 16]).unwrap();
-    for (shown, wanted) in [
+    for (actual, expected) in [
         (
             hex::encode(key_of::<TokenRoles>(&name)),
             format!("0231{}", "07".repeat(16)),
@@ -104,7 +104,7 @@ fn the_bytes_of_roles_paths_and_tunings_are_frozen() {
         (hex::encode(key_of::<RowCounts>(&49)), "024131".to_owned()),
         (hexed(RowCounts::encode(&9)), "08011009".to_owned()),
     ] {
-        assert_eq!(shown, wanted);
+        assert_eq!(actual, expected);
     }
     assert_eq!(
         TokenRoles::decode(&TokenRoles::encode(&role())),
@@ -114,9 +114,9 @@ fn the_bytes_of_roles_paths_and_tunings_are_frozen() {
 }
 
 #[test]
-fn rows_of_this_company_come_back() {
-    same::<RestoreMarks>(&(), &());
-    same::<RowCounts>(&49, &u64::MAX);
+fn restore_marks_and_row_counts_round_trip() {
+    assert_round_trip::<RestoreMarks>(&(), &());
+    assert_round_trip::<RowCounts>(&49, &u64::MAX);
     assert!(RowCounts::read_key(b"").is_none() && RowCounts::decode(b"\x08\x02").is_none());
     assert!(RestoreMarks::decode(b"x").is_none() && RestoreMarks::read_key(b"x").is_none());
     assert!(BatchLeases::decode(b"x").is_none());

@@ -6,8 +6,9 @@ use super::CreateRequest;
 use crate::{
     state::{RoleTokenType, TokenRoleRecord},
     token::{
-        Context, Create, CreatePath, Permit, Precondition, TokenError, TokenType, TtlConfig, role,
-        ttl::{Grant, RequestedTtls, cap, grant, least},
+        Context, Create, CreatePath, Permit, TokenError, TokenPrecondition, TokenType, TtlConfig,
+        role,
+        ttl::{GrantedTtl, RequestedTtls, cap, grant, min_ttl},
         tuning::bounds,
     },
     types::{
@@ -17,17 +18,19 @@ use crate::{
 };
 
 /// Loads the role that the token is created with, if any.
-pub(super) fn role_of(permit: &Permit<'_, Create>) -> Result<Option<TokenRoleRecord>, TokenError> {
+pub(super) fn load_role(
+    permit: &Permit<'_, Create>,
+) -> Result<Option<TokenRoleRecord>, TokenError> {
     let CreatePath::Role(name) = &permit.action.0 else {
         return Ok(None);
     };
     let row = role::load(permit.context.view, name)?;
-    Ok(Some(row.ok_or(Precondition::NoRole)?.value))
+    Ok(Some(row.ok_or(TokenPrecondition::NoRole)?.value))
 }
 
 /// Returns the token's source path: the request path plus the role's suffix.
-pub(super) fn path_of(path: &CreatePath, role: Option<&TokenRoleRecord>) -> String {
-    let path = path.text();
+pub(super) fn source_path(path: &CreatePath, role: Option<&TokenRoleRecord>) -> String {
+    let path = path.policy_path();
     match role.and_then(|role| role.path_suffix.as_ref()) {
         Some(suffix) => format!("{path}/{suffix}"),
         None => path.into_owned(),
@@ -39,15 +42,15 @@ pub(super) fn uses(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> Result<Option<NonZeroU32>, TokenError> {
-    let asked = request.num_uses;
-    if asked.is_some_and(|uses| uses.get() > TOKEN_USES_MAX) {
+    let requested = request.num_uses;
+    if requested.is_some_and(|uses| uses.get() > TOKEN_USES_MAX) {
         let problem = format!("must be at most {TOKEN_USES_MAX}");
         return Err(TokenError::argument("num_uses", problem));
     }
-    let given = role.and_then(|role| role.num_uses);
-    Ok(match (asked, given) {
-        (Some(asked), Some(given)) => Some(asked.min(given)),
-        (asked, given) => asked.or(given),
+    let from_role = role.and_then(|role| role.num_uses);
+    Ok(match (requested, from_role) {
+        (Some(requested), Some(from_role)) => Some(requested.min(from_role)),
+        (requested, from_role) => requested.or(from_role),
     })
 }
 
@@ -57,22 +60,28 @@ pub(super) fn kind(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> (TokenType, Vec<String>) {
-    let asked = request.token_type;
-    let kind = kind_of(asked, role.map(|role| role.token_type).unwrap_or_default());
-    let other = asked.is_some_and(|asked| asked != kind);
-    let warning = other.then(|| {
+    let requested = request.token_type;
+    let kind = resolve_token_type(
+        requested,
+        role.map(|role| role.token_type).unwrap_or_default(),
+    );
+    let is_overridden = requested.is_some_and(|requested| requested != kind);
+    let warning = is_overridden.then(|| {
         "the requested type was ignored: the role determines the type of its tokens".to_owned()
     });
     (kind, warning.into_iter().collect())
 }
 
 /// Returns the token type, given the request and the role's or auth method's setting.
-pub(in crate::token) fn kind_of(asked: Option<TokenType>, by: RoleTokenType) -> TokenType {
-    match by {
+pub(in crate::token) fn resolve_token_type(
+    requested: Option<TokenType>,
+    setting: RoleTokenType,
+) -> TokenType {
+    match setting {
         RoleTokenType::Service => TokenType::Service,
         RoleTokenType::Batch => TokenType::Batch,
-        RoleTokenType::DefaultService => asked.unwrap_or(TokenType::Service),
-        RoleTokenType::DefaultBatch => asked.unwrap_or(TokenType::Batch),
+        RoleTokenType::DefaultService => requested.unwrap_or(TokenType::Service),
+        RoleTokenType::DefaultBatch => requested.unwrap_or(TokenType::Batch),
     }
 }
 
@@ -84,8 +93,9 @@ pub(super) fn check_batch(
     role: Option<&TokenRoleRecord>,
 ) -> Result<(), TokenError> {
     let role_time = |time: fn(&TokenRoleRecord) -> Option<Ttl>| role.and_then(time).is_some();
-    let period = request.period.asked().is_some() || role_time(|role| role.period);
-    let max = request.explicit_max_ttl.asked().is_some() || role_time(|role| role.explicit_max_ttl);
+    let period = request.period.requested().is_some() || role_time(|role| role.period);
+    let max =
+        request.explicit_max_ttl.requested().is_some() || role_time(|role| role.explicit_max_ttl);
     for (field, set) in [
         ("id", request.id.is_some()),
         ("num_uses", uses.is_some()),
@@ -106,46 +116,48 @@ pub(super) fn check_batch(
 
 /// Returns the token's TTL and its own explicit max TTL. The role's values are not stored in the
 /// token, because they are read from the role on each renewal.
-pub(super) fn granted(
+pub(super) fn effective_ttl(
     context: Context<'_>,
     kind: TokenType,
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
     root: bool,
-) -> Result<(Grant, Option<Ttl>), TokenError> {
+) -> Result<(GrantedTtl, Option<Ttl>), TokenError> {
     let bounds = bounds(context)?;
-    let given = |time: fn(&TokenRoleRecord) -> Option<Ttl>| role.and_then(time);
-    let both = |asked: TtlRequest, given| TtlRequest::new(least(asked.asked(), given));
+    let from_role = |time: fn(&TokenRoleRecord) -> Option<Ttl>| role.and_then(time);
+    let both = |requested: TtlRequest, from_role| {
+        TtlRequest::new(min_ttl(requested.requested(), from_role))
+    };
     let terms = RequestedTtls {
         ttl: request.ttl,
         explicit_max: both(
             request.explicit_max_ttl,
-            given(|role| role.explicit_max_ttl),
+            from_role(|role| role.explicit_max_ttl),
         ),
-        period: both(request.period, given(|role| role.period)),
+        period: both(request.period, from_role(|role| role.period)),
         root,
     };
-    let own_max = request.explicit_max_ttl.asked();
+    let own_max = request.explicit_max_ttl.requested();
     Ok((
-        life(&bounds, kind, terms, context.now),
-        own_max.map(|asked| asked.min(bounds.max_ttl())),
+        initial_ttl(&bounds, kind, terms, context.now),
+        own_max.map(|requested| requested.min(bounds.max_ttl())),
     ))
 }
 
 /// Computes the TTL of a new token. Batch tokens have an additional limit.
-pub(in crate::token) fn life(
+pub(in crate::token) fn initial_ttl(
     bounds: &TtlConfig,
     kind: TokenType,
     terms: RequestedTtls,
     now: UnixMillis,
-) -> Grant {
+) -> GrantedTtl {
     let mut grant = grant(bounds, terms, now);
     if kind == TokenType::Batch {
-        let most = Ttl::from_seconds(BATCH_TTL_SECONDS_MAX).unwrap_or_default();
+        let max = Ttl::from_seconds(BATCH_TTL_SECONDS_MAX).unwrap_or_default();
         let ttl = cap(
             "batch token TTL",
-            grant.ttl.unwrap_or(most),
-            most,
+            grant.ttl.unwrap_or(max),
+            max,
             &mut grant.warnings,
         );
         grant.ttl = Some(ttl);
@@ -161,19 +173,19 @@ pub(super) fn bound_cidrs(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> Result<Cidrs, TokenError> {
-    let given = role.map(|role| role.bound_cidrs.clone());
-    let outer = match given.filter(|given| !given.is_empty()) {
-        Some(given) => given,
+    let from_role = role.map(|role| role.bound_cidrs.clone());
+    let outer = match from_role.filter(|from_role| !from_role.is_empty()) {
+        Some(from_role) => from_role,
         None if permit.has_sudo() => Cidrs::default(),
         None => permit.caller.entry.record.bound_cidrs.clone(),
     };
-    let asked = &request.bound_cidrs;
-    if asked.is_empty() {
+    let requested = &request.bound_cidrs;
+    if requested.is_empty() {
         return Ok(outer);
     }
-    if !outer.cover(asked) {
+    if !outer.covers(requested) {
         let problem = "must be within the bound CIDRs of the role or the parent token";
         return Err(TokenError::argument("bound_cidrs", problem));
     }
-    Ok(asked.clone())
+    Ok(requested.clone())
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The policy of a token that may create other tokens.
-const MAKER: &str = r#"
+const CREATOR_POLICY: &str = r#"
     path "auth/token/create" { capabilities = ["update"] }
     path "auth/token/create/ci" { capabilities = ["update"] }
 "#;
@@ -22,7 +22,7 @@ fn batch() -> CreateRequest {
     CreateRequest {
         policies: policies(&["default"]),
         token_type: Some(TokenType::Batch),
-        ttl: of("1h"),
+        ttl: ttl_request("1h"),
         ..CreateRequest::default()
     }
 }
@@ -65,7 +65,7 @@ impl TestCluster {
         .unwrap();
     }
 
-    pub(super) fn with_ci(
+    pub(super) fn create_with_ci_role(
         &mut self,
         caller: &TokenId,
         request: CreateRequest,
@@ -73,17 +73,17 @@ impl TestCluster {
         self.create_at(caller, CreatePath::Role(role("ci")), request)
     }
 
-    fn from(&mut self, address: &str) {
+    fn set_client_address(&mut self, address: &str) {
         self.remote = Some(address.parse().unwrap());
     }
 
-    fn grant_to(&mut self, caller: &TokenId, by: &str) -> crate::lease::Granted {
+    fn grant_to(&mut self, caller: &TokenId, by: &str) -> crate::lease::GrantedLease {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             let action = GrantLease(Path::parse("db/a").unwrap());
             let request = GrantRequest {
                 payload: Secret::new(vec![1]),
-                ttl: of(by),
+                ttl: ttl_request(by),
                 renewable: true,
             };
             crate::lease::grant(&authorize(context, &caller, action)?, request, random)
@@ -91,16 +91,16 @@ impl TestCluster {
         .unwrap()
     }
 
-    fn renew_lease_of(&mut self, caller: &TokenId, id: &LeaseId) -> Result<LeaseInfo, LeaseError> {
+    fn renew_lease_as(&mut self, caller: &TokenId, id: &LeaseId) -> Result<LeaseInfo, LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
-            let action = RenewLease(id.clone(), of("10h"));
+            let action = RenewLease(id.clone(), ttl_request("10h"));
             crate::lease::renew(&authorize(context, &caller, action)?, random)
         })
         .map(|renewed| renewed.info)
     }
 
-    fn lease_of(&self, caller: &TokenId, id: &LeaseId) -> Result<LeaseInfo, LeaseError> {
+    fn lookup_lease_as(&self, caller: &TokenId, id: &LeaseId) -> Result<LeaseInfo, LeaseError> {
         self.read(|context| {
             let caller = identify(context, caller)?;
             crate::lease::lookup(&authorize(context, &caller, LookupLease(id.clone()))?)
@@ -115,7 +115,12 @@ impl TestCluster {
                     let caller = identify(context, caller)?;
                     let action = ListLeases::Under(Some(Path::parse(prefix).unwrap()));
                     let permit = authorize(context, &caller, action)?;
-                    crate::lease::list(&permit, crate::lease::Whose::Handled, after.as_ref(), limit)
+                    crate::lease::list(
+                        &permit,
+                        crate::lease::LeaseListScope::Managed,
+                        after.as_ref(),
+                        limit,
+                    )
                 })
                 .unwrap();
             assert!(page.leases.len() <= limit);
@@ -130,44 +135,47 @@ impl TestCluster {
 
 /// Row `batch`: what batch tokens cannot have or do.
 #[test]
-fn a_batch_token_is_only_what_it_is() {
-    let (mut world, root) = TestCluster::with_root(1);
-    let stored = world.store.records().len();
-    let token = world.create(&root, batch()).unwrap();
-    assert_eq!(world.store.records().len(), stored);
+fn batch_token_is_not_stored_renewable_or_revocable() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let stored = cluster.store.records().len();
+    let token = cluster.create(&root, batch()).unwrap();
+    assert_eq!(cluster.store.records().len(), stored);
     assert!(token.id.expose().starts_with("hvb."));
-    let info = world.lookup(&token.id, Target::Caller).unwrap();
+    let info = cluster.lookup(&token.id, TokenTarget::Caller).unwrap();
     assert_eq!(
         (info.kind, info.accessor.is_none()),
         (TokenType::Batch, true)
     );
     assert_eq!((info.ttl, info.renewable), (Some(ttl("1h")), false));
     assert_eq!(info.path, "auth/token/create");
-    let target = || Target::Id(token.id.clone());
-    assert_eq!(reason(world.lookup(&root, target())), "OK");
-    for (what, refused) in [
-        ("renew", reason(world.renew(&root, target(), of("1h")))),
+    let target = || TokenTarget::Id(token.id.clone());
+    assert_eq!(reason(cluster.lookup(&root, target())), "OK");
+    for (operation, rejected) in [
+        (
+            "renew",
+            reason(cluster.renew(&root, target(), ttl_request("1h"))),
+        ),
         (
             "renew-self",
-            reason(world.renew(&token.id, Target::Caller, of("1h"))),
+            reason(cluster.renew(&token.id, TokenTarget::Caller, ttl_request("1h"))),
         ),
-        ("revoke", reason(world.revoke(&root, target()))),
+        ("revoke", reason(cluster.revoke(&root, target()))),
         (
             "revoke-self",
-            reason(world.revoke(&token.id, Target::Caller)),
+            reason(cluster.revoke(&token.id, TokenTarget::Caller)),
         ),
         (
             "revoke-orphan",
-            reason(world.revoke_orphan(&root, target())),
+            reason(cluster.revoke_orphan(&root, target())),
         ),
     ] {
-        assert_eq!(refused, "BATCH_TOKEN", "{what}");
+        assert_eq!(rejected, "BATCH_TOKEN", "{operation}");
     }
     assert_eq!(
-        reason(world.create(&token.id, CreateRequest::default())),
+        reason(cluster.create(&token.id, CreateRequest::default())),
         "BATCH_PARENT"
     );
-    let refused = [
+    let rejected = [
         CreateRequest {
             id: Some(TokenId::custom("mine").unwrap()),
             ..batch()
@@ -177,11 +185,11 @@ fn a_batch_token_is_only_what_it_is() {
             ..batch()
         },
         CreateRequest {
-            period: of("1h"),
+            period: ttl_request("1h"),
             ..batch()
         },
         CreateRequest {
-            explicit_max_ttl: of("1h"),
+            explicit_max_ttl: ttl_request("1h"),
             ..batch()
         },
         CreateRequest {
@@ -193,37 +201,42 @@ fn a_batch_token_is_only_what_it_is() {
             ..batch()
         },
     ];
-    for request in refused {
-        assert_eq!(reason(world.create(&root, request)), "INVALID_ARGUMENT");
+    for request in rejected {
+        assert_eq!(reason(cluster.create(&root, request)), "INVALID_ARGUMENT");
     }
     let long = CreateRequest {
-        ttl: of("9000h"),
+        ttl: ttl_request("9000h"),
         ..batch()
     };
-    let made = world.create(&root, long).unwrap();
-    assert_eq!((made.info.ttl, made.warnings.len()), (Some(ttl("768h")), 1));
+    let created = cluster.create(&root, long).unwrap();
+    assert_eq!(
+        (created.info.ttl, created.warnings.len()),
+        (Some(ttl("768h")), 1)
+    );
 }
 
 /// Truncated, modified, foreign and expired batch tokens are all rejected alike. Expiry is exact to
 /// the millisecond.
 #[test]
-fn only_a_whole_living_batch_token_is_one() {
-    let (mut world, root) = TestCluster::with_root(2);
-    let token = world.create(&root, batch()).unwrap().id;
+fn modified_foreign_or_expired_batch_token_is_rejected() {
+    let (mut cluster, root) = TestCluster::with_root(2);
+    let token = cluster.create(&root, batch()).unwrap().id;
     let (other, other_root) = {
-        let (mut world, root) = TestCluster::with_root(3);
-        let token = world.create(&root, batch()).unwrap().id;
+        let (mut cluster, root) = TestCluster::with_root(3);
+        let token = cluster.create(&root, batch()).unwrap().id;
         (token, root)
     };
-    assert!(world.alive(&token) && !world.alive(&other) && !world.alive(&other_root));
+    assert!(
+        cluster.is_valid(&token) && !cluster.is_valid(&other) && !cluster.is_valid(&other_root)
+    );
     let text = token.expose().to_owned();
     for at in 4..text.len() {
         let mut forged = text.clone().into_bytes();
         forged[at] = if forged[at] == b'A' { b'B' } else { b'A' };
         let forged = TokenId::parse(std::str::from_utf8(&forged).unwrap()).unwrap();
-        assert!(!world.alive(&forged), "byte {at}");
+        assert!(!cluster.is_valid(&forged), "byte {at}");
         assert!(
-            !world.alive(&TokenId::parse(&text[..at]).unwrap()),
+            !cluster.is_valid(&TokenId::parse(&text[..at]).unwrap()),
             "cut at {at}"
         );
     }
@@ -235,21 +248,21 @@ fn only_a_whole_living_batch_token_is_one() {
         &format!("{text}A"),
         &format!("hvs.{}", &text[4..]),
     ] {
-        assert!(!world.alive(&TokenId::parse(bad).unwrap()), "{bad}");
+        assert!(!cluster.is_valid(&TokenId::parse(bad).unwrap()), "{bad}");
     }
-    world.now = world.now.saturating_add_ms(3_600_000 - 1);
-    assert!(world.alive(&token));
-    world.now = world.now.saturating_add_ms(1);
-    assert!(!world.alive(&token));
+    cluster.now = cluster.now.saturating_add_ms(3_600_000 - 1);
+    assert!(cluster.is_valid(&token));
+    cluster.now = cluster.now.saturating_add_ms(1);
+    assert!(!cluster.is_valid(&token));
     assert_eq!(
-        reason(world.lookup(&root, Target::Id(token))),
+        reason(cluster.lookup(&root, TokenTarget::Id(token))),
         "TOKEN_NOT_FOUND"
     );
 }
 
 #[test]
 fn a_batch_token_fits_into_a_header() {
-    let (mut world, root) = TestCluster::with_root(4);
+    let (mut cluster, root) = TestCluster::with_root(4);
     let named = |count: usize| CreateRequest {
         policies: PolicySet::parse(
             (0..count)
@@ -262,14 +275,14 @@ fn a_batch_token_fits_into_a_header() {
         ..batch()
     };
     let longest = (1..120)
-        .take_while(|&n| world.create(&root, named(n)).is_ok())
+        .take_while(|&n| cluster.create(&root, named(n)).is_ok())
         .last()
         .unwrap();
     assert!(longest > 60, "{longest}");
-    let made = world.create(&root, named(longest)).unwrap();
-    assert!(made.id.expose().len() <= 4096 && world.alive(&made.id));
+    let created = cluster.create(&root, named(longest)).unwrap();
+    assert!(created.id.expose().len() <= 4096 && cluster.is_valid(&created.id));
     assert_eq!(
-        reason(world.create(&root, named(longest + 1))),
+        reason(cluster.create(&root, named(longest + 1))),
         "INVALID_ARGUMENT"
     );
 }
@@ -277,40 +290,43 @@ fn a_batch_token_fits_into_a_header() {
 /// Rows `batch` and `cascade`: a batch token terminates with its parent or any ancestor, even under
 /// revoke-orphan. An orphan batch token does not.
 #[test]
-fn a_batch_token_dies_with_its_parent() {
+fn batch_token_terminates_with_its_parent() {
     for (how, chosen) in [
         ("revoke", 0),
         ("revoke-orphan", 0),
         ("revoke", 1),
         ("expire", 0),
     ] {
-        let (mut world, root) = TestCluster::with_root(5);
+        let (mut cluster, root) = TestCluster::with_root(5);
         let long = || CreateRequest {
             policies: policies(&["root"]),
-            ttl: of("2h"),
+            ttl: ttl_request("2h"),
             ..CreateRequest::default()
         };
-        let grandparent = world.create(&root, long()).unwrap().id;
-        let parent = world.create(&grandparent, long()).unwrap().id;
-        let wish = || CreateRequest {
-            ttl: of("5h"),
+        let grandparent = cluster.create(&root, long()).unwrap().id;
+        let parent = cluster.create(&grandparent, long()).unwrap().id;
+        let make_request = || CreateRequest {
+            ttl: ttl_request("5h"),
             ..batch()
         };
-        let child = world.create(&parent, wish()).unwrap().id;
-        let orphan = world
-            .create_at(&parent, CreatePath::Orphan, wish())
+        let child = cluster.create(&parent, make_request()).unwrap().id;
+        let orphan = cluster
+            .create_at(&parent, CreatePath::Orphan, make_request())
             .unwrap();
-        assert!(orphan.info.orphan && world.alive(&child));
-        let target = Target::Id([&parent, &grandparent][chosen].clone());
+        assert!(orphan.info.orphan && cluster.is_valid(&child));
+        let target = TokenTarget::Id([&parent, &grandparent][chosen].clone());
         match how {
-            "revoke" => drop(world.revoke(&root, target).unwrap()),
-            "revoke-orphan" => drop(world.revoke_orphan(&root, target).unwrap()),
-            _ => world.wait("2h"),
+            "revoke" => drop(cluster.revoke(&root, target).unwrap()),
+            "revoke-orphan" => drop(cluster.revoke_orphan(&root, target).unwrap()),
+            _ => cluster.wait("2h"),
         }
-        assert!(!world.alive(&child) && world.alive(&orphan.id), "{how}");
-        world.settle();
         assert!(
-            !world.alive(&child) && world.alive(&orphan.id),
+            !cluster.is_valid(&child) && cluster.is_valid(&orphan.id),
+            "{how}"
+        );
+        cluster.run_all_cleanup();
+        assert!(
+            !cluster.is_valid(&child) && cluster.is_valid(&orphan.id),
             "{how}, settled"
         );
     }
@@ -318,23 +334,29 @@ fn a_batch_token_dies_with_its_parent() {
 
 /// Row `batch`: a batch token's lease terminates with the token, and with the token's parent.
 #[test]
-fn leases_of_a_batch_token_end_with_it() {
-    let (mut world, root) = TestCluster::with_root(6);
-    let parent = world.child(&root, "root");
-    let token = world.create(&parent, batch()).unwrap().id;
-    let granted = world.grant_to(&token, "5h");
+fn leases_terminate_with_their_batch_token() {
+    let (mut cluster, root) = TestCluster::with_root(6);
+    let parent = cluster.child(&root, "root");
+    let token = cluster.create(&parent, batch()).unwrap().id;
+    let granted = cluster.grant_to(&token, "5h");
     assert_eq!(
         (granted.info.ttl, granted.warnings.len()),
         (Some(ttl("1h")), 1)
     );
     let id = granted.info.id;
-    world.wait("30m");
-    let renewed = world.renew_lease_of(&token, &id).unwrap();
+    cluster.wait("30m");
+    let renewed = cluster.renew_lease_as(&token, &id).unwrap();
     assert_eq!(renewed.ttl, Some(ttl("30m")));
     // Only the batch token, or a caller with `sudo`, can access the lease.
-    assert!(world.lease_of(&token, &id).unwrap().payload.is_some());
-    assert_eq!(world.leases_under(&token, "db", 10).len(), 1);
-    let weak = world
+    assert!(
+        cluster
+            .lookup_lease_as(&token, &id)
+            .unwrap()
+            .payload
+            .is_some()
+    );
+    assert_eq!(cluster.leases_under(&token, "db", 10).len(), 1);
+    let weak = cluster
         .create(
             &parent,
             CreateRequest {
@@ -344,70 +366,79 @@ fn leases_of_a_batch_token_end_with_it() {
         )
         .unwrap()
         .id;
-    assert!(world.lease_of(&weak, &id).is_err());
-    assert!(world.lease_of(&root, &id).unwrap().payload.is_none());
-    world.revoke(&root, Target::Id(parent)).unwrap();
-    assert!(world.lease_of(&root, &id).is_err());
-    world.settle();
-    assert_eq!(world.rows::<LeasesByToken>().len(), 0);
+    assert!(cluster.lookup_lease_as(&weak, &id).is_err());
+    assert!(
+        cluster
+            .lookup_lease_as(&root, &id)
+            .unwrap()
+            .payload
+            .is_none()
+    );
+    cluster.revoke(&root, TokenTarget::Id(parent)).unwrap();
+    assert!(cluster.lookup_lease_as(&root, &id).is_err());
+    cluster.run_all_cleanup();
+    assert_eq!(cluster.rows::<LeasesByToken>().len(), 0);
     // The lease also expires with the token.
-    let token = world.create(&root, batch()).unwrap().id;
-    let id = world.grant_to(&token, "5h").info.id;
-    world.wait("1h");
-    assert!(world.lease_of(&root, &id).is_err());
-    world.settle();
-    assert_eq!(world.rows::<LeasesByToken>().len(), 0);
+    let token = cluster.create(&root, batch()).unwrap().id;
+    let id = cluster.grant_to(&token, "5h").info.id;
+    cluster.wait("1h");
+    assert!(cluster.lookup_lease_as(&root, &id).is_err());
+    cluster.run_all_cleanup();
+    assert_eq!(cluster.rows::<LeasesByToken>().len(), 0);
 }
 
 /// Revoking a source path cleans up the leases of its batch tokens, with one event each. Leases of
 /// tokens issued there later remain.
 #[test]
-fn leases_of_batch_tokens_go_with_their_path() {
-    let (mut world, root) = TestCluster::with_root(20);
+fn path_revocation_cleans_up_batch_token_leases() {
+    let (mut cluster, root) = TestCluster::with_root(20);
     let many = 2 * crate::types::limits::CLEANUP_ROWS_MAX + 3;
-    let orphan = |world: &mut TestCluster| {
-        let made = world.create_at(&root, CreatePath::Orphan, batch());
-        made.unwrap().id
+    let orphan = |cluster: &mut TestCluster| {
+        let created = cluster.create_at(&root, CreatePath::Orphan, batch());
+        created.unwrap().id
     };
-    let old = orphan(&mut world);
-    let elsewhere = world.create(&root, batch()).unwrap().id;
+    let old = orphan(&mut cluster);
+    let elsewhere = cluster.create(&root, batch()).unwrap().id;
     for _ in 0..many {
-        world.grant_to(&old, "30m");
+        cluster.grant_to(&old, "30m");
     }
-    let kept = world.grant_to(&elsewhere, "30m").info.id;
-    world
+    let unaffected = cluster.grant_to(&elsewhere, "30m").info.id;
+    cluster
         .revoke_path(&root, "auth/token/create-orphan")
         .unwrap();
-    let young = orphan(&mut world);
-    let later = world.grant_to(&young, "30m").info.id;
+    let newer = orphan(&mut cluster);
+    let later = cluster.grant_to(&newer, "30m").info.id;
     // Cleanup stops halfway, and another node restarts it from the beginning.
-    let path = world.revoked_paths().remove(0);
-    world.clean_up_path(&path, 2);
-    let left = world.rows::<Leases>().len();
+    let path = cluster.revoked_paths().remove(0);
+    cluster.clean_up_path(&path, 2);
+    let left = cluster.rows::<Leases>().len();
     assert!(2 < left && left < many + 2, "{left}");
-    world.settle();
-    let left: Vec<_> = world
+    cluster.run_all_cleanup();
+    let left: Vec<_> = cluster
         .rows::<Leases>()
         .into_iter()
         .map(|row| row.value.id)
         .collect();
-    assert!(left.len() == 2 && left.contains(&kept) && left.contains(&later));
-    assert_eq!(world.rows::<BatchLeases>().len(), 2);
-    assert_eq!(world.rows::<LeasesByToken>().len(), 3);
-    let told = world.rows::<Events>().into_iter().flat_map(|row| row.value);
-    let ends = told.filter(|event| event.kind == EventKind::Revoked);
-    assert_eq!(ends.count(), many);
+    assert!(left.len() == 2 && left.contains(&unaffected) && left.contains(&later));
+    assert_eq!(cluster.rows::<BatchLeases>().len(), 2);
+    assert_eq!(cluster.rows::<LeasesByToken>().len(), 3);
+    let events = cluster
+        .rows::<Events>()
+        .into_iter()
+        .flat_map(|row| row.value);
+    let revocations = events.filter(|event| event.kind == EventKind::Revoked);
+    assert_eq!(revocations.count(), many);
     // The remaining leases are deleted when they expire.
-    world.wait("1h");
-    world.settle();
-    assert_eq!(world.rows::<BatchLeases>().len(), 0);
+    cluster.wait("1h");
+    cluster.run_all_cleanup();
+    assert_eq!(cluster.rows::<BatchLeases>().len(), 0);
 }
 
 /// Row `no_parent`: `create-orphan` is authorized separately from `create`.
 #[test]
-fn create_orphan_needs_its_own_path_alone() {
-    let (mut world, root) = TestCluster::with_root(7);
-    world.write_policy(
+fn create_orphan_requires_only_its_own_path() {
+    let (mut cluster, root) = TestCluster::with_root(7);
+    cluster.write_policy(
         "orphans",
         r#"path "auth/token/create-orphan" { capabilities = ["update"] }"#,
     );
@@ -416,47 +447,53 @@ fn create_orphan_needs_its_own_path_alone() {
         no_default_policy: true,
         ..CreateRequest::default()
     };
-    let maker = world.create(&root, only_orphans.clone()).unwrap().id;
-    let child = world.child(&root, "default");
-    let nothing = CreateRequest::default;
-    let made = world
-        .create_at(&maker, CreatePath::Orphan, nothing())
+    let creator = cluster.create(&root, only_orphans.clone()).unwrap().id;
+    let child = cluster.child(&root, "default");
+    let default_request = CreateRequest::default;
+    let created = cluster
+        .create_at(&creator, CreatePath::Orphan, default_request())
         .unwrap();
-    assert!(made.info.orphan);
-    assert_eq!(made.info.path, "auth/token/create-orphan");
-    assert_eq!(reason(world.create(&maker, nothing())), "PERMISSION_DENIED");
+    assert!(created.info.orphan);
+    assert_eq!(created.info.path, "auth/token/create-orphan");
     assert_eq!(
-        reason(world.create_at(&child, CreatePath::Orphan, nothing())),
+        reason(cluster.create(&creator, default_request())),
+        "PERMISSION_DENIED"
+    );
+    assert_eq!(
+        reason(cluster.create_at(&child, CreatePath::Orphan, default_request())),
         "PERMISSION_DENIED"
     );
     let periodic = CreateRequest {
-        period: of("1h"),
-        ..nothing()
+        period: ttl_request("1h"),
+        ..default_request()
     };
     assert_eq!(
-        reason(world.create_at(&maker, CreatePath::Orphan, periodic)),
+        reason(cluster.create_at(&creator, CreatePath::Orphan, periodic)),
         "SUDO_REQUIRED"
     );
     let stronger = CreateRequest {
         policies: policies(&["other"]),
-        ..nothing()
+        ..default_request()
     };
     assert_eq!(
-        reason(world.create_at(&maker, CreatePath::Orphan, stronger)),
+        reason(cluster.create_at(&creator, CreatePath::Orphan, stronger)),
         "POLICIES_NOT_SUBSET"
     );
-    world.revoke(&root, Target::Id(maker)).unwrap();
-    assert!(world.alive(&made.id));
+    cluster.revoke(&root, TokenTarget::Id(creator)).unwrap();
+    assert!(cluster.is_valid(&created.id));
 }
 
 /// Rows `roles` and `role policies`.
 #[test]
-fn a_role_makes_tokens_like_itself() {
-    let (mut world, root) = TestCluster::with_root(8);
-    world.write_policy("maker", MAKER);
-    let maker = world.child(&root, "maker");
-    let nothing = CreateRequest::default;
-    assert_eq!(reason(world.with_ci(&maker, nothing())), "NO_SUCH_ROLE");
+fn role_settings_apply_to_its_tokens() {
+    let (mut cluster, root) = TestCluster::with_root(8);
+    cluster.write_policy("maker", CREATOR_POLICY);
+    let creator = cluster.child(&root, "maker");
+    let default_request = CreateRequest::default;
+    assert_eq!(
+        reason(cluster.create_with_ci_role(&creator, default_request())),
+        "NO_SUCH_ROLE"
+    );
     let names = |names: &[&str]| {
         Some(
             names
@@ -475,30 +512,36 @@ fn a_role_makes_tokens_like_itself() {
         bound_cidrs: Some(cidrs(&["10.0.0.0/8"])),
         ..RoleChange::default()
     };
-    world.write_role(&root, change).unwrap();
+    cluster.write_role(&root, change).unwrap();
     let strong = || CreateRequest {
         policies: policies(&["strong"]),
-        ..nothing()
+        ..default_request()
     };
-    let made = world.with_ci(&maker, strong()).unwrap();
-    assert_eq!(made.info.path, "auth/token/create/ci/sfx");
-    assert_eq!(made.info.role, Some(role("ci")));
-    assert_eq!((made.info.orphan, made.info.num_uses), (true, 5));
-    assert_eq!((made.info.ttl, made.info.period), (Some(ttl("10m")), None));
-    assert_eq!(made.info.policies, policies(&["default", "strong"]));
-    assert_eq!(made.info.bound_cidrs, cidrs(&["10.0.0.0/8"]));
-    // Only root can assign `root`, even if the role allows it.
-    let root_wish = CreateRequest {
-        policies: policies(&["root"]),
-        ..nothing()
-    };
-    assert_eq!(reason(world.with_ci(&maker, root_wish)), "ROOT_REQUIRED");
+    let created = cluster.create_with_ci_role(&creator, strong()).unwrap();
+    assert_eq!(created.info.path, "auth/token/create/ci/sfx");
+    assert_eq!(created.info.role, Some(role("ci")));
+    assert_eq!((created.info.orphan, created.info.num_uses), (true, 5));
     assert_eq!(
-        reason(world.with_ci(
-            &maker,
+        (created.info.ttl, created.info.period),
+        (Some(ttl("10m")), None)
+    );
+    assert_eq!(created.info.policies, policies(&["default", "strong"]));
+    assert_eq!(created.info.bound_cidrs, cidrs(&["10.0.0.0/8"]));
+    // Only root can assign `root`, even if the role allows it.
+    let root_request = CreateRequest {
+        policies: policies(&["root"]),
+        ..default_request()
+    };
+    assert_eq!(
+        reason(cluster.create_with_ci_role(&creator, root_request)),
+        "ROOT_REQUIRED"
+    );
+    assert_eq!(
+        reason(cluster.create_with_ci_role(
+            &creator,
             CreateRequest {
                 policies: policies(&["maker"]),
-                ..nothing()
+                ..default_request()
             }
         )),
         "INVALID_ARGUMENT"
@@ -507,35 +550,55 @@ fn a_role_makes_tokens_like_itself() {
         num_uses: NonZeroU32::new(2),
         ..strong()
     };
-    assert_eq!(world.with_ci(&maker, fewer).unwrap().info.num_uses, 2);
+    assert_eq!(
+        cluster
+            .create_with_ci_role(&creator, fewer)
+            .unwrap()
+            .info
+            .num_uses,
+        2
+    );
     let more = CreateRequest {
         num_uses: NonZeroU32::new(9),
         ..strong()
     };
-    assert_eq!(world.with_ci(&maker, more).unwrap().info.num_uses, 5);
+    assert_eq!(
+        cluster
+            .create_with_ci_role(&creator, more)
+            .unwrap()
+            .info
+            .num_uses,
+        5
+    );
     let elsewhere = CreateRequest {
         bound_cidrs: cidrs(&["11.0.0.0/8"]),
         ..strong()
     };
-    assert_eq!(reason(world.with_ci(&maker, elsewhere)), "INVALID_ARGUMENT");
+    assert_eq!(
+        reason(cluster.create_with_ci_role(&creator, elsewhere)),
+        "INVALID_ARGUMENT"
+    );
     // With only a disallowed list, all other policies are allowed, regardless of the parent's.
     let change = RoleChange {
         allowed: names(&[]),
         disallowed: names(&["secret"]),
         ..RoleChange::default()
     };
-    world.write_role(&root, change).unwrap();
-    let asking = |policy: &str| CreateRequest {
+    cluster.write_role(&root, change).unwrap();
+    let with_policy = |policy: &str| CreateRequest {
         policies: policies(&[policy]),
         ..CreateRequest::default()
     };
-    assert_eq!(reason(world.with_ci(&maker, asking("strong"))), "OK");
     assert_eq!(
-        reason(world.with_ci(&maker, asking("secret"))),
+        reason(cluster.create_with_ci_role(&creator, with_policy("strong"))),
+        "OK"
+    );
+    assert_eq!(
+        reason(cluster.create_with_ci_role(&creator, with_policy("secret"))),
         "INVALID_ARGUMENT"
     );
     assert_eq!(
-        reason(world.with_ci(&maker, asking("root"))),
+        reason(cluster.create_with_ci_role(&creator, with_policy("root"))),
         "ROOT_REQUIRED"
     );
     // A role without any lists falls back to the subset rule.
@@ -544,12 +607,12 @@ fn a_role_makes_tokens_like_itself() {
         disallowed: names(&[]),
         ..RoleChange::default()
     };
-    world.write_role(&root, change).unwrap();
+    cluster.write_role(&root, change).unwrap();
     assert_eq!(
-        reason(world.with_ci(&maker, strong())),
+        reason(cluster.create_with_ci_role(&creator, strong())),
         "POLICIES_NOT_SUBSET"
     );
-    let role_now = world
+    let role_now = cluster
         .read(|context| {
             let caller = identify(context, &root)?;
             read_role(
@@ -564,37 +627,37 @@ fn a_role_makes_tokens_like_itself() {
 
 /// Deleted roles must not count towards the limit.
 #[test]
-fn there_are_so_many_roles_and_policies_and_no_more() {
+fn numbers_of_roles_and_policies_are_limited() {
     use crate::{
         state::{Policies, RowCounts, Table, TokenRoles},
         types::limits::{POLICIES_STORED_MAX, TOKEN_ROLES_MAX},
     };
-    let (mut world, root) = TestCluster::with_root(21);
-    let rows = |world: &mut TestCluster, table: u8, rows: u64| {
+    let (mut cluster, root) = TestCluster::with_root(21);
+    let rows = |cluster: &mut TestCluster, table: u8, rows: u64| {
         let mut txn = crate::state::Txn::default();
         txn.insert_plain::<RowCounts>(&table, &rows).unwrap();
-        world.apply(txn);
+        cluster.apply(txn);
     };
-    rows(&mut world, TokenRoles::ID, TOKEN_ROLES_MAX - 1);
+    rows(&mut cluster, TokenRoles::ID, TOKEN_ROLES_MAX - 1);
     for _ in 0..2 {
-        world.write_role(&root, RoleChange::default()).unwrap();
+        cluster.write_role(&root, RoleChange::default()).unwrap();
         // An existing role can be updated even at the limit.
-        world.write_role(&root, RoleChange::default()).unwrap();
-        world.delete_role(&root);
-        world.delete_role(&root);
+        cluster.write_role(&root, RoleChange::default()).unwrap();
+        cluster.delete_role(&root);
+        cluster.delete_role(&root);
     }
-    rows(&mut world, TokenRoles::ID, TOKEN_ROLES_MAX);
-    let refused = world.write_role(&root, RoleChange::default());
-    assert_eq!(reason(refused), "TOO_MANY_ROLES");
-    rows(&mut world, Policies::ID, POLICIES_STORED_MAX);
-    let refused = world.commit(|context, random| {
+    rows(&mut cluster, TokenRoles::ID, TOKEN_ROLES_MAX);
+    let rejected = cluster.write_role(&root, RoleChange::default());
+    assert_eq!(reason(rejected), "TOO_MANY_ROLES");
+    rows(&mut cluster, Policies::ID, POLICIES_STORED_MAX);
+    let rejected = cluster.commit(|context, random| {
         let caller = identify(context, &root)?;
         let text = r#"path "a" { capabilities = ["read"] }"#;
         let name = PolicyName::parse("one-more").unwrap();
         let action = crate::policy::WritePolicy(name, text.into());
         crate::policy::write(&authorize(context, &caller, action)?, random)
     });
-    assert_eq!(refused.unwrap_err().reason(), "TOO_MANY_POLICIES");
+    assert_eq!(rejected.unwrap_err().reason(), "TOO_MANY_POLICIES");
 }
 
 /// Leases are grouped by their owner's role, including batch tokens. Token leases use the token's
@@ -602,22 +665,25 @@ fn there_are_so_many_roles_and_policies_and_no_more() {
 #[test]
 fn leases_are_counted_by_role() {
     use crate::lease::{CountBy, count};
-    let (mut world, root) = TestCluster::with_root(22);
-    world.write_role(&root, RoleChange::default()).unwrap();
-    let wish = || CreateRequest {
+    let (mut cluster, root) = TestCluster::with_root(22);
+    cluster.write_role(&root, RoleChange::default()).unwrap();
+    let make_request = || CreateRequest {
         policies: policies(&["default"]),
         ..CreateRequest::default()
     };
-    let sealed = world.with_ci(&root, batch()).unwrap().id;
-    let of_role = world.with_ci(&root, wish()).unwrap().id;
-    let other = world.create(&root, wish()).unwrap().id;
-    for (token, leases) in [(&sealed, 1), (&of_role, 2), (&other, 4)] {
+    let batch_token = cluster.create_with_ci_role(&root, batch()).unwrap().id;
+    let role_token = cluster
+        .create_with_ci_role(&root, make_request())
+        .unwrap()
+        .id;
+    let other = cluster.create(&root, make_request()).unwrap().id;
+    for (token, leases) in [(&batch_token, 1), (&role_token, 2), (&other, 4)] {
         for _ in 0..leases {
-            world.grant_to(token, "30m");
+            cluster.grant_to(token, "30m");
         }
     }
     let counted = |prefix: &str| {
-        let found = world.read(|context| {
+        let found = cluster.read(|context| {
             let caller = identify(context, &root)?;
             let action = ListLeases::Under(Some(Path::parse(prefix).unwrap()));
             count(
@@ -640,29 +706,32 @@ fn leases_are_counted_by_role() {
 /// Row `role is live`.
 #[test]
 fn a_role_is_read_again_at_each_renewal() {
-    let (mut world, root) = TestCluster::with_root(9);
+    let (mut cluster, root) = TestCluster::with_root(9);
     let period = |text: &str| RoleChange {
         period: Some(Some(ttl(text))),
         ..RoleChange::default()
     };
-    world.write_role(&root, period("1h")).unwrap();
-    let wish = || CreateRequest {
+    cluster.write_role(&root, period("1h")).unwrap();
+    let make_request = || CreateRequest {
         policies: policies(&["default"]),
         ..CreateRequest::default()
     };
-    let token = world.with_ci(&root, wish()).unwrap().id;
+    let token = cluster
+        .create_with_ci_role(&root, make_request())
+        .unwrap()
+        .id;
     assert_eq!(
-        world
-            .renew(&token, Target::Caller, of("5h"))
+        cluster
+            .renew(&token, TokenTarget::Caller, ttl_request("5h"))
             .unwrap()
             .info
             .ttl,
         Some(ttl("1h"))
     );
-    world.write_role(&root, period("20m")).unwrap();
+    cluster.write_role(&root, period("20m")).unwrap();
     assert_eq!(
-        world
-            .renew(&token, Target::Caller, of("5h"))
+        cluster
+            .renew(&token, TokenTarget::Caller, ttl_request("5h"))
             .unwrap()
             .info
             .ttl,
@@ -672,8 +741,10 @@ fn a_role_is_read_again_at_each_renewal() {
         explicit_max_ttl: Some(Some(ttl("10m"))),
         ..RoleChange::default()
     };
-    world.write_role(&root, max).unwrap();
-    let renewed = world.renew(&token, Target::Caller, of("5h")).unwrap();
+    cluster.write_role(&root, max).unwrap();
+    let renewed = cluster
+        .renew(&token, TokenTarget::Caller, ttl_request("5h"))
+        .unwrap();
     assert_eq!(
         (renewed.info.ttl, renewed.warnings.len()),
         (Some(ttl("10m")), 1)
@@ -682,20 +753,20 @@ fn a_role_is_read_again_at_each_renewal() {
         (renewed.info.explicit_max_ttl, renewed.info.period),
         (None, None)
     );
-    world.delete_role(&root);
+    cluster.delete_role(&root);
     assert_eq!(
-        reason(world.renew(&token, Target::Caller, of("5m"))),
+        reason(cluster.renew(&token, TokenTarget::Caller, ttl_request("5m"))),
         "NO_SUCH_ROLE"
     );
-    assert!(world.alive(&token));
+    assert!(cluster.is_valid(&token));
 }
 
 #[test]
-fn a_role_decides_the_kind_of_its_tokens() {
+fn role_determines_the_token_type() {
     use crate::state::RoleTokenType as Kind;
-    let (mut world, root) = TestCluster::with_root(10);
+    let (mut cluster, root) = TestCluster::with_root(10);
     let (service, batch) = (Some(TokenType::Service), Some(TokenType::Batch));
-    for (kind, asked, wanted, warnings) in [
+    for (kind, requested, expected, warnings) in [
         (Kind::Service, None, TokenType::Service, 0),
         (Kind::Service, batch, TokenType::Service, 1),
         (Kind::Batch, None, TokenType::Batch, 0),
@@ -709,37 +780,40 @@ fn a_role_decides_the_kind_of_its_tokens() {
             token_type: Some(kind),
             ..RoleChange::default()
         };
-        world.write_role(&root, change).unwrap();
-        let wish = CreateRequest {
+        cluster.write_role(&root, change).unwrap();
+        let request = CreateRequest {
             policies: policies(&["default"]),
-            token_type: asked,
+            token_type: requested,
             ..CreateRequest::default()
         };
-        let made = world.with_ci(&root, wish).unwrap();
+        let created = cluster.create_with_ci_role(&root, request).unwrap();
         assert_eq!(
-            (made.info.kind, made.warnings.len()),
-            (wanted, warnings),
-            "{kind:?} {asked:?}"
+            (created.info.kind, created.warnings.len()),
+            (expected, warnings),
+            "{kind:?} {requested:?}"
         );
     }
     let change = RoleChange {
         period: Some(Some(ttl("1h"))),
         ..RoleChange::default()
     };
-    assert_eq!(reason(world.write_role(&root, change)), "INVALID_ARGUMENT");
+    assert_eq!(
+        reason(cluster.write_role(&root, change)),
+        "INVALID_ARGUMENT"
+    );
 }
 
 /// Row `CIDR`: a bound token is invalid from other addresses, and its children inherit the binding.
 #[test]
-fn a_bound_token_is_one_from_there_alone() {
-    let (mut world, root) = TestCluster::with_root(11);
+fn bound_token_is_valid_only_from_its_cidrs() {
+    let (mut cluster, root) = TestCluster::with_root(11);
     let bound = CreateRequest {
         policies: policies(&["default"]),
         bound_cidrs: cidrs(&["10.0.0.0/8"]),
         ..CreateRequest::default()
     };
-    let token = world.create(&root, bound.clone()).unwrap().id;
-    let sealed = world
+    let token = cluster.create(&root, bound.clone()).unwrap().id;
+    let batch_token = cluster
         .create(
             &root,
             CreateRequest {
@@ -749,158 +823,169 @@ fn a_bound_token_is_one_from_there_alone() {
         )
         .unwrap()
         .id;
-    for (address, wanted) in [
+    for (address, expected) in [
         ("10.1.1.1", true),
         ("::ffff:10.1.1.1", true),
         ("11.1.1.1", false),
         ("::1", false),
     ] {
-        world.from(address);
+        cluster.set_client_address(address);
         assert_eq!(
-            (world.alive(&token), world.alive(&sealed)),
-            (wanted, wanted),
+            (cluster.is_valid(&token), cluster.is_valid(&batch_token)),
+            (expected, expected),
             "{address}"
         );
     }
-    world.from("10.1.1.1");
-    let child = world.create(&token, CreateRequest::default()).unwrap();
+    cluster.set_client_address("10.1.1.1");
+    let child = cluster.create(&token, CreateRequest::default()).unwrap();
     assert_eq!(child.info.bound_cidrs, cidrs(&["10.0.0.0/8"]));
     let narrower = CreateRequest {
         bound_cidrs: cidrs(&["10.9.0.0/16"]),
         ..CreateRequest::default()
     };
-    assert_eq!(reason(world.create(&token, narrower)), "OK");
+    assert_eq!(reason(cluster.create(&token, narrower)), "OK");
     let wider = CreateRequest {
         bound_cidrs: cidrs(&["0.0.0.0/0"]),
         ..CreateRequest::default()
     };
-    assert_eq!(reason(world.create(&token, wider)), "INVALID_ARGUMENT");
-    world.remote = None;
-    assert!(!world.alive(&token) && !world.alive(&sealed) && world.alive(&root));
+    assert_eq!(reason(cluster.create(&token, wider)), "INVALID_ARGUMENT");
+    cluster.remote = None;
+    assert!(
+        !cluster.is_valid(&token) && !cluster.is_valid(&batch_token) && cluster.is_valid(&root)
+    );
     // A caller that manages the token need not be within its CIDRs.
-    assert_eq!(reason(world.lookup(&root, Target::Id(token))), "OK");
+    assert_eq!(reason(cluster.lookup(&root, TokenTarget::Id(token))), "OK");
 }
 
 /// Row `by source path`: revocation takes one commit, matches whole segments, spares later tokens
 /// and requires `sudo`.
 #[test]
-fn a_path_revokes_what_was_made_there() {
-    let (mut world, root) = TestCluster::with_root(12);
-    world.write_role(&root, RoleChange::default()).unwrap();
-    let wish = || CreateRequest {
+fn path_revocation_revokes_tokens_issued_under_it() {
+    let (mut cluster, root) = TestCluster::with_root(12);
+    cluster.write_role(&root, RoleChange::default()).unwrap();
+    let make_request = || CreateRequest {
         policies: policies(&["default"]),
         ..CreateRequest::default()
     };
-    let plain = world.create(&root, wish()).unwrap().id;
-    let grandchild = world.create(&plain, wish()).unwrap().id;
-    let of_role = world.with_ci(&root, wish()).unwrap().id;
-    let orphan = world
-        .create_at(&root, CreatePath::Orphan, wish())
+    let plain = cluster.create(&root, make_request()).unwrap().id;
+    let grandchild = cluster.create(&plain, make_request()).unwrap().id;
+    let role_token = cluster
+        .create_with_ci_role(&root, make_request())
         .unwrap()
         .id;
-    let sealed = world
+    let orphan = cluster
+        .create_at(&root, CreatePath::Orphan, make_request())
+        .unwrap()
+        .id;
+    let batch_token = cluster
         .create_at(&root, CreatePath::Orphan, batch())
         .unwrap()
         .id;
     // The test policy has `update` on `sys/leases/*`, but not `sudo`.
-    let refused = world.revoke_path(&plain, "auth/token/create");
-    assert_eq!(refused.unwrap_err().reason(), "SUDO_REQUIRED");
-    world.revoke_path(&root, "auth/token/create/ci").unwrap();
-    assert!(!world.alive(&of_role) && world.alive(&plain));
-    world.revoke_path(&root, "auth/token/create").unwrap();
+    let rejected = cluster.revoke_path(&plain, "auth/token/create");
+    assert_eq!(rejected.unwrap_err().reason(), "SUDO_REQUIRED");
+    cluster.revoke_path(&root, "auth/token/create/ci").unwrap();
+    assert!(!cluster.is_valid(&role_token) && cluster.is_valid(&plain));
+    cluster.revoke_path(&root, "auth/token/create").unwrap();
     // The longer path is covered by the shorter one.
-    assert_eq!(world.revoked_paths().len(), 1);
-    assert!(!world.alive(&plain) && !world.alive(&grandchild) && !world.alive(&of_role));
-    assert!(world.alive(&orphan) && world.alive(&sealed));
-    let later = world.create(&root, wish()).unwrap().id;
-    world.settle();
-    assert!(world.alive(&later) && !world.alive(&plain) && !world.alive(&grandchild));
+    assert_eq!(cluster.revoked_paths().len(), 1);
+    assert!(
+        !cluster.is_valid(&plain)
+            && !cluster.is_valid(&grandchild)
+            && !cluster.is_valid(&role_token)
+    );
+    assert!(cluster.is_valid(&orphan) && cluster.is_valid(&batch_token));
+    let later = cluster.create(&root, make_request()).unwrap().id;
+    cluster.run_all_cleanup();
+    assert!(
+        cluster.is_valid(&later) && !cluster.is_valid(&plain) && !cluster.is_valid(&grandchild)
+    );
     // Revoking `auth` also revokes root tokens created by request, but not the initial root token.
-    let second = world.create(&root, CreateRequest::default()).unwrap().id;
+    let second = cluster.create(&root, CreateRequest::default()).unwrap().id;
     for path in ["auth", "auth/token", "auth/token/root"] {
-        world.revoke_path(&root, path).unwrap();
-        for token in [&second, &later, &orphan, &sealed] {
-            assert!(!world.alive(token));
+        cluster.revoke_path(&root, path).unwrap();
+        for token in [&second, &later, &orphan, &batch_token] {
+            assert!(!cluster.is_valid(token));
         }
-        world.settle();
-        assert!(world.alive(&root), "{path}");
+        cluster.run_all_cleanup();
+        assert!(cluster.is_valid(&root), "{path}");
     }
-    assert_eq!(world.counts()[0], 1);
-    assert!(!world.alive(&sealed));
+    assert_eq!(cluster.counts()[0], 1);
+    assert!(!cluster.is_valid(&batch_token));
     // Tombstones are retained one hour longer than the max TTL of a batch token.
-    world.wait("768h");
-    world.settle();
-    assert_eq!(world.revoked_paths().len(), 3);
-    world.wait("1h");
-    world.settle();
-    assert_eq!(world.revoked_paths().len(), 0);
+    cluster.wait("768h");
+    cluster.run_all_cleanup();
+    assert_eq!(cluster.revoked_paths().len(), 3);
+    cluster.wait("1h");
+    cluster.run_all_cleanup();
+    assert_eq!(cluster.revoked_paths().len(), 0);
 }
 
 /// Builds before 0.1.0 wrote path tombstones without a cleanup task. Their tokens are cleaned up
 /// when the tombstone is deleted.
 #[test]
-fn what_a_path_revoked_goes_with_its_tombstone_at_the_latest() {
-    let (mut world, root) = TestCluster::with_root(31);
-    let token = world.create(&root, CreateRequest::default()).unwrap().id;
-    world.revoke_path(&root, "auth/token/create").unwrap();
-    let path = world.revoked_paths().remove(0);
+fn revoked_tokens_are_cleaned_up_before_their_path_tombstone_is_deleted() {
+    let (mut cluster, root) = TestCluster::with_root(31);
+    let token = cluster.create(&root, CreateRequest::default()).unwrap().id;
+    cluster.revoke_path(&root, "auth/token/create").unwrap();
+    let path = cluster.revoked_paths().remove(0);
     let mut txn = Txn::default();
     txn.delete::<CleanupQueue>(&CleanupTask::Path(path));
-    world.apply(txn);
-    world.settle();
-    assert!(!world.alive(&token));
+    cluster.apply(txn);
+    cluster.run_all_cleanup();
+    assert!(!cluster.is_valid(&token));
     // The token never expires, so its rows remain for now.
-    assert_eq!(world.counts(), [2, 2, 1, 0]);
-    world.wait("769h");
-    world.settle();
-    assert_eq!(world.counts(), [1, 1, 0, 0]);
-    assert_eq!(world.revoked_paths().len(), 0);
+    assert_eq!(cluster.counts(), [2, 2, 1, 0]);
+    cluster.wait("769h");
+    cluster.run_all_cleanup();
+    assert_eq!(cluster.counts(), [1, 1, 0, 0]);
+    assert_eq!(cluster.revoked_paths().len(), 0);
 }
 
 /// A token and its descendants count as one client. Children of root and orphans count separately.
 #[test]
-fn a_tree_of_tokens_has_one_top() {
-    let (mut world, root) = TestCluster::with_root(32);
-    let second = world.create(&root, CreateRequest::default()).unwrap().id;
-    let top = world.child(&second, "default");
-    let child = world.child(&top, "default");
-    let leaf = world.child(&child, "default");
-    let sealed = world.create(&leaf, batch()).unwrap().id;
-    let found = |world: &TestCluster, id: &TokenId| {
-        let top = world.read(|context| top_of(context, identify(context, id)?.entry()));
+fn tokens_in_a_tree_share_one_top_ancestor() {
+    let (mut cluster, root) = TestCluster::with_root(32);
+    let second = cluster.create(&root, CreateRequest::default()).unwrap().id;
+    let top = cluster.child(&second, "default");
+    let child = cluster.child(&top, "default");
+    let leaf = cluster.child(&child, "default");
+    let batch_token = cluster.create(&leaf, batch()).unwrap().id;
+    let found = |cluster: &TestCluster, id: &TokenId| {
+        let top = cluster.read(|context| top_ancestor(context, identify(context, id)?.entry()));
         top.unwrap()
     };
-    for below in [&top, &child, &leaf, &sealed] {
-        assert_eq!(found(&world, below), world.barrier.token_hash(&top));
+    for below in [&top, &child, &leaf, &batch_token] {
+        assert_eq!(found(&cluster, below), cluster.barrier.token_hash(&top));
     }
-    let of_root = world.create(&second, batch()).unwrap().id;
-    let orphan = world.create_at(&root, CreatePath::Orphan, batch());
-    for alone in [root, second, of_root, orphan.unwrap().id] {
-        assert_eq!(found(&world, &alone), world.barrier.token_hash(&alone));
+    let root_child = cluster.create(&second, batch()).unwrap().id;
+    let orphan = cluster.create_at(&root, CreatePath::Orphan, batch());
+    for alone in [root, second, root_child, orphan.unwrap().id] {
+        assert_eq!(found(&cluster, &alone), cluster.barrier.token_hash(&alone));
     }
 }
 
 /// A plan that depends on a token's validity conflicts with a concurrent revocation of its source
 /// path.
 #[test]
-fn a_call_and_the_revocation_of_its_path_collide() {
-    let (mut world, root) = TestCluster::with_root(13);
-    let token = world.child(&root, "default");
-    let before = world.store.clone();
-    let view = View::new(&before, &world.barrier);
+fn request_conflicts_with_revocation_of_its_source_path() {
+    let (mut cluster, root) = TestCluster::with_root(13);
+    let token = cluster.child(&root, "default");
+    let before = cluster.store.clone();
+    let view = View::new(&before, &cluster.barrier);
     let context = Context {
         view: &view,
-        revocations: &world.revocations,
-        cache: &world.cache,
-        ttl: &world.ttl,
-        now: world.now,
-        sent: &(),
+        revocations: &cluster.revocations,
+        cache: &cluster.cache,
+        ttl: &cluster.ttl,
+        now: cluster.now,
+        parameters: &(),
         remote: None,
         wrap_ttl: None,
     };
     identify(context, &token).unwrap();
     let reads = view.into_reads();
-    let (_, txn) = races::plan(&mut world, |context, random| {
+    let (_, txn) = races::plan(&mut cluster, |context, random| {
         let caller = identify(context, &root)?;
         let action = RevokePrefix::Allowed(Path::parse("auth/token").unwrap());
         revoke_prefix(&authorize(context, &caller, action)?, random)
@@ -917,19 +1002,23 @@ fn a_call_and_the_revocation_of_its_path_collide() {
 /// Row `token leases`.
 #[test]
 fn a_token_has_a_lease_under_its_path() {
-    let (mut world, root) = TestCluster::with_root(14);
-    let one = world.child(&root, "default");
-    let two = world.child(&root, "default");
-    world
+    let (mut cluster, root) = TestCluster::with_root(14);
+    let one = cluster.child(&root, "default");
+    let two = cluster.child(&root, "default");
+    cluster
         .create_at(&root, CreatePath::Orphan, CreateRequest::default())
         .unwrap();
     for limit in 1..5 {
-        assert_eq!(world.leases_under(&root, "auth", limit).len(), 4);
+        assert_eq!(cluster.leases_under(&root, "auth", limit).len(), 4);
     }
-    let found = world.leases_under(&root, "auth/token/create", 1);
+    let found = cluster.leases_under(&root, "auth/token/create", 1);
     assert_eq!(found.len(), 2);
-    assert!(world.leases_under(&one, "auth/token/create", 10).is_empty());
-    let accessors: Vec<_> = world
+    assert!(
+        cluster
+            .leases_under(&one, "auth/token/create", 10)
+            .is_empty()
+    );
+    let accessors: Vec<_> = cluster
         .list_all(&root, 10)
         .iter()
         .map(|info| info.accessor.clone().unwrap())
@@ -945,48 +1034,48 @@ fn a_token_has_a_lease_under_its_path() {
                 .iter()
                 .all(|accessor| !id.contains(accessor.as_str()))
         );
-        let shown = world.lease_of(&root, &lease.id).unwrap();
+        let shown = cluster.lookup_lease_as(&root, &lease.id).unwrap();
         assert_eq!((shown.ttl, shown.owner_accessor), (Some(ttl("768h")), None));
-        let renewed = world.renew_lease_of(&root, &lease.id);
+        let renewed = cluster.renew_lease_as(&root, &lease.id);
         assert_eq!(renewed.unwrap_err().reason(), "LEASE_OF_TOKEN");
     }
     // A token sees its accessor in its own lease, and cannot find another token's lease.
     let seen: Vec<_> = found
         .iter()
-        .map(|lease| world.lease_of(&one, &lease.id))
+        .map(|lease| cluster.lookup_lease_as(&one, &lease.id))
         .collect();
     assert_eq!(seen.iter().filter(|seen| seen.is_ok()).count(), 1);
     let own = seen.into_iter().flatten().next().unwrap();
     assert_eq!(
         own.owner_accessor,
-        world.lookup(&one, Target::Caller).unwrap().accessor
+        cluster.lookup(&one, TokenTarget::Caller).unwrap().accessor
     );
-    world
+    cluster
         .commit(|context, random| {
             let caller = identify(context, &root)?;
             let action = RevokeLease(own.id.clone());
             crate::lease::revoke(&authorize(context, &caller, action)?, random)
         })
         .unwrap();
-    assert!(!world.alive(&one) && world.alive(&two));
-    assert!(world.lease_of(&root, &own.id).is_err());
+    assert!(!cluster.is_valid(&one) && cluster.is_valid(&two));
+    assert!(cluster.lookup_lease_as(&root, &own.id).is_err());
 }
 
 /// The rows of section 3, on the mount's TTL limits.
 #[test]
-fn the_bounds_of_tokens_are_tuned() {
-    let (mut world, root) = TestCluster::with_root(15);
-    let wish = |ttl: TtlRequest| CreateRequest {
+fn tuning_changes_token_ttl_limits() {
+    let (mut cluster, root) = TestCluster::with_root(15);
+    let make_request = |ttl: TtlRequest| CreateRequest {
         policies: policies(&["default"]),
         ttl,
         ..CreateRequest::default()
     };
-    let tuned = |world: &mut TestCluster, default: &str, max: &str| {
+    let tuned = |cluster: &mut TestCluster, default: &str, max: &str| {
         let change = TuningChange {
-            default_ttl: Some(of(default)),
-            max_ttl: Some(of(max)),
+            default_ttl: Some(ttl_request(default)),
+            max_ttl: Some(ttl_request(max)),
         };
-        world.commit(|context, random| {
+        cluster.commit(|context, random| {
             let caller = identify(context, &root)?;
             tune(
                 &authorize(context, &caller, TuneTokens::Change(change))?,
@@ -995,38 +1084,44 @@ fn the_bounds_of_tokens_are_tuned() {
             )
         })
     };
-    tuned(&mut world, "30m", "2h").unwrap();
-    let token = world.create(&root, wish(TtlRequest::Default)).unwrap();
+    tuned(&mut cluster, "30m", "2h").unwrap();
+    let token = cluster
+        .create(&root, make_request(TtlRequest::Default))
+        .unwrap();
     assert_eq!(
         (token.info.ttl, token.warnings.len()),
         (Some(ttl("30m")), 0)
     );
-    let long = world.create(&root, wish(of("5h"))).unwrap();
+    let long = cluster
+        .create(&root, make_request(ttl_request("5h")))
+        .unwrap();
     assert_eq!((long.info.ttl, long.warnings.len()), (Some(ttl("2h")), 1));
-    world.wait("20m");
-    let renewed = world
-        .renew(&root, Target::Id(token.id.clone()), of("5h"))
+    cluster.wait("20m");
+    let renewed = cluster
+        .renew(&root, TokenTarget::Id(token.id.clone()), ttl_request("5h"))
         .unwrap();
     assert_eq!(renewed.info.ttl, Some(ttl("1h40m")));
-    assert_eq!(reason(tuned(&mut world, "3h", "2h")), "INVALID_ARGUMENT");
-    tuned(&mut world, "0", "0").unwrap();
-    let token = world.create(&root, wish(TtlRequest::Default)).unwrap();
+    assert_eq!(reason(tuned(&mut cluster, "3h", "2h")), "INVALID_ARGUMENT");
+    tuned(&mut cluster, "0", "0").unwrap();
+    let token = cluster
+        .create(&root, make_request(TtlRequest::Default))
+        .unwrap();
     assert_eq!(token.info.ttl, Some(ttl("768h")));
     let weak = token.id;
-    let refused = world.read(|context| {
+    let rejected = cluster.read(|context| {
         let caller = identify(context, &weak)?;
         show_tuning(&authorize(context, &caller, TuneTokens::Show)?)
     });
-    assert_eq!(reason(refused), "PERMISSION_DENIED");
+    assert_eq!(reason(rejected), "PERMISSION_DENIED");
 }
 
 /// A filtered, paged listing returns the same tokens as a naive filter over all tokens.
 #[test]
-fn filters_of_listings_are_exact() {
-    let (mut world, root) = TestCluster::with_root(16);
-    world.write_role(&root, RoleChange::default()).unwrap();
+fn listing_filters_are_exact() {
+    let (mut cluster, root) = TestCluster::with_root(16);
+    cluster.write_role(&root, RoleChange::default()).unwrap();
     for n in 0..24u64 {
-        let wish = CreateRequest {
+        let request = CreateRequest {
             policies: policies(&[["a", "b", "c"][(n % 3) as usize]]),
             display_name: format!("{}-{n}", ["web", "db"][(n % 2) as usize]),
             ttl: TtlRequest::from(Ttl::from_seconds(600 + n).unwrap()),
@@ -1039,44 +1134,44 @@ fn filters_of_listings_are_exact() {
             CreatePath::Child,
         ][(n % 4) as usize]
             .clone();
-        world.create_at(&root, path, wish).unwrap();
+        cluster.create_at(&root, path, request).unwrap();
     }
-    let all = world.list_all(&root, 500);
+    let all = cluster.list_all(&root, 500);
     assert_eq!(all.len(), 25);
-    let mid = world.now.saturating_add(ttl("612"));
+    let mid = cluster.now.saturating_add(ttl("612"));
     let filters = [
-        Filter {
+        TokenFilter {
             role: Some(role("ci")),
-            ..Filter::default()
+            ..TokenFilter::default()
         },
-        Filter {
+        TokenFilter {
             policy: Some(PolicyName::parse("a").unwrap()),
-            ..Filter::default()
+            ..TokenFilter::default()
         },
-        Filter {
+        TokenFilter {
             name_prefix: "token-web".into(),
-            ..Filter::default()
+            ..TokenFilter::default()
         },
-        Filter {
+        TokenFilter {
             orphan: Some(true),
-            ..Filter::default()
+            ..TokenFilter::default()
         },
-        Filter {
+        TokenFilter {
             orphan: Some(false),
             name_prefix: "token-db".into(),
-            ..Filter::default()
+            ..TokenFilter::default()
         },
-        Filter {
-            ends_before: Some(mid),
-            ..Filter::default()
+        TokenFilter {
+            expires_before: Some(mid),
+            ..TokenFilter::default()
         },
-        Filter {
+        TokenFilter {
             name_prefix: "nobody".into(),
-            ..Filter::default()
+            ..TokenFilter::default()
         },
     ];
     for filter in filters {
-        let wanted = all.iter().filter(|token| {
+        let expected = all.iter().filter(|token| {
             (filter.role.is_none() || token.role == filter.role)
                 && filter
                     .policy
@@ -1085,14 +1180,14 @@ fn filters_of_listings_are_exact() {
                 && token.display_name.as_str().starts_with(&filter.name_prefix)
                 && filter.orphan.is_none_or(|orphan| token.orphan == orphan)
                 && filter
-                    .ends_before
+                    .expires_before
                     .is_none_or(|at| token.expiry.at().is_some_and(|end| end < at))
         });
-        let wanted: Vec<_> = wanted.map(|token| token.accessor.clone()).collect();
+        let expected: Vec<_> = expected.map(|token| token.accessor.clone()).collect();
         for limit in [1, 3, 500] {
             let (mut found, mut after) = (Vec::new(), None);
             loop {
-                let page = world
+                let page = cluster
                     .read(|context| {
                         let caller = identify(context, &root)?;
                         let permit = authorize(context, &caller, ListTokens)?;
@@ -1106,24 +1201,24 @@ fn filters_of_listings_are_exact() {
                     break;
                 }
             }
-            assert_eq!(found, wanted, "{filter:?} {limit}");
+            assert_eq!(found, expected, "{filter:?} {limit}");
         }
     }
 }
 
 /// Request flags interact with the role and with inherited policies as in Vault and OpenBao.
 #[test]
-fn flags_of_a_request_give_way_to_its_role() {
-    let (mut world, root) = TestCluster::with_root(41);
-    let maker = r#"path "auth/token/create*" { capabilities = ["update"] }"#;
-    world.write_policy("maker", maker);
-    let maker = CreateRequest {
+fn role_overrides_request_flags() {
+    let (mut cluster, root) = TestCluster::with_root(41);
+    let creator = r#"path "auth/token/create*" { capabilities = ["update"] }"#;
+    cluster.write_policy("maker", creator);
+    let creator = CreateRequest {
         policies: policies(&["maker"]),
         ..CreateRequest::default()
     };
-    let maker = world.create(&root, maker).unwrap().id;
-    let names = |made: &CreatedToken| {
-        let names = made.info.policies.iter();
+    let creator = cluster.create(&root, creator).unwrap().id;
+    let names = |created: &CreatedToken| {
+        let names = created.info.policies.iter();
         names
             .map(|name| name.as_str().to_owned())
             .collect::<Vec<_>>()
@@ -1132,23 +1227,27 @@ fn flags_of_a_request_give_way_to_its_role() {
         no_default_policy: true,
         ..CreateRequest::default()
     };
-    let made = world.create(&maker, bare).unwrap();
-    assert_eq!(names(&made), ["maker"]);
+    let created = cluster.create(&creator, bare).unwrap();
+    assert_eq!(names(&created), ["maker"]);
     let change = RoleChange {
         no_default_policy: Some(true),
         ..RoleChange::default()
     };
-    world.write_role(&root, change).unwrap();
+    cluster.write_role(&root, change).unwrap();
     let orphan = CreateRequest {
         no_parent: true,
         ..CreateRequest::default()
     };
-    for caller in [&root, &maker] {
-        let made = world.with_ci(caller, orphan.clone()).unwrap();
-        assert!(!made.info.orphan);
-        let told = |warning: &String| warning.contains("parent");
-        assert!(made.warnings.iter().any(told), "{:?}", made.warnings);
+    for caller in [&root, &creator] {
+        let created = cluster.create_with_ci_role(caller, orphan.clone()).unwrap();
+        assert!(!created.info.orphan);
+        let mentions_parent = |warning: &String| warning.contains("parent");
+        assert!(
+            created.warnings.iter().any(mentions_parent),
+            "{:?}",
+            created.warnings
+        );
     }
-    let made = world.with_ci(&maker, CreateRequest::default());
-    assert_eq!(names(&made.unwrap()), ["maker"]);
+    let created = cluster.create_with_ci_role(&creator, CreateRequest::default());
+    assert_eq!(names(&created.unwrap()), ["maker"]);
 }

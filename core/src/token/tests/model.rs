@@ -13,15 +13,15 @@ struct Node {
     id: TokenId,
     parent: Option<usize>,
     depth: usize,
-    ends: Option<UnixMillis>,
+    expires: Option<UnixMillis>,
     revoked: bool,
     /// A newer token has reused this custom ID.
     replaced: bool,
     batch: bool,
     /// Created with the role.
-    of_role: bool,
+    has_role: bool,
     /// Has only the `default` policy instead of `root`.
-    plain: bool,
+    default_only: bool,
     /// Bound to the home network.
     bound: bool,
     path: &'static str,
@@ -43,7 +43,7 @@ const ROLE_PATH: &str = "auth/token/create/ci";
 const ADDRESSES: [&str; 2] = ["10.1.1.1", "11.1.1.1"];
 
 struct Model {
-    world: TestCluster,
+    cluster: TestCluster,
     root: TokenId,
     nodes: Vec<Node>,
     role: Option<Role>,
@@ -61,7 +61,7 @@ enum Step {
         bound: bool,
         minutes: Option<u64>,
     },
-    CreateChosen {
+    CreateCustomId {
         name: u8,
         minutes: u64,
     },
@@ -72,7 +72,7 @@ enum Step {
         minutes: u64,
     },
     /// Creates a token with the role, as a child of a node.
-    CreateOfRole {
+    CreateWithRole {
         node: usize,
         minutes: u64,
     },
@@ -122,11 +122,11 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(node, (deep, orphan, bound), minutes)| {
                 Step::Create { node, deep, orphan, bound, minutes }
             }),
-        2 => (0u8..3, minutes()).prop_map(|(name, minutes)| Step::CreateChosen { name, minutes }),
+        2 => (0u8..3, minutes()).prop_map(|(name, minutes)| Step::CreateCustomId { name, minutes }),
         4 => (any::<usize>(), prop::bool::weighted(0.3), minutes())
             .prop_map(|(node, orphan, minutes)| Step::CreateBatch { node, orphan, minutes }),
         4 => (any::<usize>(), minutes())
-            .prop_map(|(node, minutes)| Step::CreateOfRole { node, minutes }),
+            .prop_map(|(node, minutes)| Step::CreateWithRole { node, minutes }),
         2 => (any::<bool>(), prop::bool::weighted(0.3), prop::option::of(minutes()))
             .prop_map(|(orphan, batch, period)| Step::WriteRole { orphan, batch, period }),
         1 => Just(Step::DeleteRole),
@@ -149,10 +149,10 @@ fn minutes(count: u64) -> Ttl {
 
 impl Model {
     fn new(seed: u64) -> Self {
-        let (mut world, root) = TestCluster::with_root(seed);
-        world.remote = ADDRESSES[0].parse().ok();
+        let (mut cluster, root) = TestCluster::with_root(seed);
+        cluster.remote = ADDRESSES[0].parse().ok();
         Self {
-            world,
+            cluster,
             root,
             nodes: Vec::new(),
             role: None,
@@ -160,16 +160,16 @@ impl Model {
         }
     }
 
-    fn lives(&self, node: usize) -> bool {
+    fn is_valid(&self, node: usize) -> bool {
         let node = &self.nodes[node];
         !node.revoked
-            && node.ends.is_none_or(|end| self.world.now < end)
-            && node.parent.is_none_or(|parent| self.lives(parent))
+            && node.expires.is_none_or(|end| self.cluster.now < end)
+            && node.parent.is_none_or(|parent| self.is_valid(parent))
     }
 
     /// Returns whether the token can be used from the callers' current address.
     fn usable(&self, node: usize) -> bool {
-        self.lives(node) && !(self.nodes[node].bound && self.away)
+        self.is_valid(node) && !(self.nodes[node].bound && self.away)
     }
 
     /// Picks a node, or returns `None` if there are none yet.
@@ -177,8 +177,8 @@ impl Model {
         (!self.nodes.is_empty()).then(|| number % self.nodes.len())
     }
 
-    fn target(&self, node: usize) -> Target {
-        Target::Id(self.nodes[node].id.clone())
+    fn target(&self, node: usize) -> TokenTarget {
+        TokenTarget::Id(self.nodes[node].id.clone())
     }
 
     fn run(&mut self, step: &Step) {
@@ -190,7 +190,7 @@ impl Model {
                 bound,
                 minutes,
             } => self.create(node, deep, orphan, bound, minutes),
-            Step::CreateOfRole { node, minutes } => self.create_of_role(node, minutes),
+            Step::CreateWithRole { node, minutes } => self.create_with_role(node, minutes),
             Step::WriteRole {
                 orphan,
                 batch,
@@ -198,13 +198,13 @@ impl Model {
             } => self.write_role(orphan, batch, period.filter(|_| !batch)),
             Step::DeleteRole => {
                 self.role = None;
-                self.world.delete_role(&self.root);
+                self.cluster.delete_role(&self.root);
             }
             Step::Move { away } => {
                 self.away = away;
-                self.world.remote = ADDRESSES[usize::from(away)].parse().ok();
+                self.cluster.remote = ADDRESSES[usize::from(away)].parse().ok();
             }
-            Step::CreateChosen { name, minutes } => self.create_chosen(name, minutes),
+            Step::CreateCustomId { name, minutes } => self.create_custom_id(name, minutes),
             Step::CreateBatch {
                 node,
                 orphan,
@@ -212,7 +212,7 @@ impl Model {
             } => self.create_batch(node, orphan, minutes),
             Step::RevokePath { orphans } => {
                 let path = PATHS[usize::from(orphans)];
-                self.world.revoke_path(&self.root, path).unwrap();
+                self.cluster.revoke_path(&self.root, path).unwrap();
                 // Only existing tokens are revoked. Later ones are valid.
                 for node in &mut self.nodes {
                     let below = node.path == ROLE_PATH && path == PATHS[0];
@@ -220,8 +220,8 @@ impl Model {
                 }
             }
             Step::CleanUpPath { steps } => {
-                for path in self.world.revoked_paths() {
-                    self.world.clean_up_path(&path, steps);
+                for path in self.cluster.revoked_paths() {
+                    self.cluster.clean_up_path(&path, steps);
                 }
             }
             Step::Revoke(number) => {
@@ -229,30 +229,30 @@ impl Model {
                     return;
                 };
                 if self.nodes[node].batch {
-                    let expected = if self.lives(node) {
+                    let expected = if self.is_valid(node) {
                         "BATCH_TOKEN"
                     } else {
                         "OK"
                     };
-                    let revoked = self.world.revoke(&self.root, self.target(node));
+                    let revoked = self.cluster.revoke(&self.root, self.target(node));
                     return assert_eq!(reason(revoked), expected);
                 }
-                let revoked = self.world.revoke(&self.root, self.target(node)).unwrap();
-                assert_eq!(revoked.found, self.lives(node));
+                let revoked = self.cluster.revoke(&self.root, self.target(node)).unwrap();
+                assert_eq!(revoked.found, self.is_valid(node));
                 self.nodes[node].revoked = true;
             }
             Step::RevokeOrphan(number) => {
                 let Some(node) = self.pick(number).filter(|&n| !self.nodes[n].replaced) else {
                     return;
                 };
-                let done = self.world.revoke_orphan(&self.root, self.target(node));
-                if !self.lives(node) {
-                    return assert_eq!(reason(done), "TOKEN_NOT_FOUND");
+                let result = self.cluster.revoke_orphan(&self.root, self.target(node));
+                if !self.is_valid(node) {
+                    return assert_eq!(reason(result), "TOKEN_NOT_FOUND");
                 }
                 if self.nodes[node].batch {
-                    return assert_eq!(reason(done), "BATCH_TOKEN");
+                    return assert_eq!(reason(result), "BATCH_TOKEN");
                 }
-                done.unwrap();
+                result.unwrap();
                 self.nodes[node].revoked = true;
                 // Only unrevoked service tokens become orphans. Batch tokens terminate with their
                 // parent.
@@ -271,46 +271,48 @@ impl Model {
                     return;
                 };
                 let by = TtlRequest::from(minutes(count));
-                let renewed = self.world.renew(&self.root, self.target(node), by);
-                let expected = match (self.lives(node), self.nodes[node].ends) {
+                let renewed = self.cluster.renew(&self.root, self.target(node), by);
+                let expected = match (self.is_valid(node), self.nodes[node].expires) {
                     (false, _) => "TOKEN_NOT_FOUND",
                     (true, _) if self.nodes[node].batch => "BATCH_TOKEN",
                     (true, None) => "NOT_RENEWABLE",
-                    (true, Some(_)) if self.nodes[node].of_role && self.role.is_none() => {
+                    (true, Some(_)) if self.nodes[node].has_role && self.role.is_none() => {
                         "NO_SUCH_ROLE"
                     }
                     (true, Some(_)) => "OK",
                 };
                 if let Ok(renewed) = &renewed {
                     let period = self.role.as_ref().and_then(|role| role.period);
-                    let by = period.filter(|_| self.nodes[node].of_role).unwrap_or(count);
-                    let end = self.world.now.saturating_add(minutes(by));
+                    let by = period
+                        .filter(|_| self.nodes[node].has_role)
+                        .unwrap_or(count);
+                    let end = self.cluster.now.saturating_add(minutes(by));
                     assert_eq!(renewed.info.expiry.at(), Some(end));
-                    self.nodes[node].ends = Some(end);
+                    self.nodes[node].expires = Some(end);
                 }
                 assert_eq!(reason(renewed), expected);
             }
             Step::Wait { minutes: count } => {
-                self.world.now = self.world.now.saturating_add(minutes(count))
+                self.cluster.now = self.cluster.now.saturating_add(minutes(count))
             }
             Step::Expire { limit } => {
-                self.world.expire(limit);
+                self.cluster.expire(limit);
             }
             Step::CleanUp { steps } => {
                 let mut cursors = BTreeMap::new();
                 for _ in 0..steps {
-                    self.world.clean_up_some(&mut cursors);
+                    self.cluster.clean_up_some(&mut cursors);
                 }
             }
             Step::Sweep => {
                 for hash in self
-                    .world
+                    .cluster
                     .revocations
                     .markers()
                     .copied()
                     .collect::<Vec<_>>()
                 {
-                    self.world.sweep(&hash);
+                    self.cluster.sweep(&hash);
                 }
             }
         }
@@ -324,7 +326,7 @@ impl Model {
             period: Some(period.map(minutes)),
             ..RoleChange::default()
         };
-        self.world.write_role(&self.root, change).unwrap();
+        self.cluster.write_role(&self.root, change).unwrap();
         self.role = Some(Role {
             orphan,
             batch,
@@ -332,7 +334,7 @@ impl Model {
         });
     }
 
-    fn create_of_role(&mut self, number: usize, count: u64) {
+    fn create_with_role(&mut self, number: usize, count: u64) {
         let parent = self.pick(number).filter(|_| !number.is_multiple_of(4));
         if parent.is_some_and(|node| self.nodes[node].replaced) {
             return;
@@ -343,16 +345,16 @@ impl Model {
             ttl: TtlRequest::from(minutes(count)),
             ..CreateRequest::default()
         };
-        let made = self.world.with_ci(&caller, request);
+        let created = self.cluster.create_with_ci_role(&caller, request);
         let expected = match (parent, &self.role) {
             (Some(node), _) if !self.usable(node) => "INVALID_TOKEN",
             // The `default` policy does not allow the role's path.
-            (Some(node), _) if self.nodes[node].plain => "PERMISSION_DENIED",
+            (Some(node), _) if self.nodes[node].default_only => "PERMISSION_DENIED",
             (_, None) => "NO_SUCH_ROLE",
             _ => "OK",
         };
-        let (Ok(made), Some(role)) = (&made, &self.role) else {
-            match made.as_ref().map_err(TokenError::reason) {
+        let (Ok(created), Some(role)) = (&created, &self.role) else {
+            match created.as_ref().map_err(TokenError::reason) {
                 Err("TOKEN_TREE_TOO_DEEP") => {}
                 Err(reason) => assert_eq!(reason, expected),
                 Ok(_) => panic!("created a token with a role that does not exist"),
@@ -361,14 +363,14 @@ impl Model {
         };
         assert_eq!(expected, "OK");
         let end = self
-            .world
+            .cluster
             .now
             .saturating_add(minutes(role.period.unwrap_or(count)));
-        assert_eq!(made.info.expiry.at(), Some(end));
+        assert_eq!(created.info.expiry.at(), Some(end));
         let (orphan, batch) = (role.orphan, role.batch);
-        let (id, expiry) = (made.id.clone(), made.info.expiry);
+        let (id, expiry) = (created.id.clone(), created.info.expiry);
         let node = self.push(id, parent.filter(|_| !orphan), expiry);
-        (node.of_role, node.plain, node.batch) = (true, true, batch);
+        (node.has_role, node.default_only, node.batch) = (true, true, batch);
         node.path = ROLE_PATH;
     }
 
@@ -396,33 +398,36 @@ impl Model {
         if parent.is_some_and(|node| self.nodes[node].replaced) {
             return;
         }
-        let made = self.world.create(&caller, request);
+        let created = self.cluster.create(&caller, request);
         let Some(node) = parent else {
-            let (expiry, id) = made.map(|made| (made.info.expiry, made.id)).unwrap();
+            let (expiry, id) = created
+                .map(|created| (created.info.expiry, created.id))
+                .unwrap();
             self.push(id, None, expiry).bound = bound;
             return;
         };
         let Node {
             batch,
-            plain,
-            ends,
+            default_only,
+            expires,
             bound: inherited,
             ..
         } = self.nodes[node];
         let expected = match (self.usable(node), ttl) {
             (false, _) => "INVALID_TOKEN",
-            (true, _) if plain && no_parent => "SUDO_REQUIRED",
+            (true, _) if default_only && no_parent => "SUDO_REQUIRED",
             (true, _) if batch => "BATCH_PARENT",
-            (true, None) if ends.is_some() && !plain => "EXPIRING_ROOT_PARENT",
+            (true, None) if expires.is_some() && !default_only => "EXPIRING_ROOT_PARENT",
             _ => "OK",
         };
-        match made {
-            Ok(made) => {
+        match created {
+            Ok(created) => {
                 assert_eq!(expected, "OK");
                 let parent = Some(node).filter(|_| !no_parent);
-                let child = self.push(made.id, parent, made.info.expiry);
+                let child = self.push(created.id, parent, created.info.expiry);
                 // A parent with `sudo` does not pass its own binding on.
-                (child.plain, child.bound) = (plain, bound || (plain && inherited));
+                (child.default_only, child.bound) =
+                    (default_only, bound || (default_only && inherited));
             }
             Err(error) if error.reason() == "TOKEN_TREE_TOO_DEEP" => {}
             Err(error) => assert_eq!(error.reason(), expected),
@@ -445,30 +450,30 @@ impl Model {
             true => CreatePath::Orphan,
             false => CreatePath::Child,
         };
-        let before = self.world.counts();
-        let made = self.world.create_at(&caller, path, request);
+        let before = self.cluster.counts();
+        let created = self.cluster.create_at(&caller, path, request);
         assert_eq!(
-            self.world.counts(),
+            self.cluster.counts(),
             before,
             "creating a batch token wrote rows"
         );
         if parent.is_some_and(|node| !self.usable(node)) {
-            return assert_eq!(reason(made), "INVALID_TOKEN");
+            return assert_eq!(reason(created), "INVALID_TOKEN");
         }
-        let plain = parent.is_some_and(|node| self.nodes[node].plain);
-        if plain && orphan {
-            return assert_eq!(reason(made), "PERMISSION_DENIED");
+        let default_only = parent.is_some_and(|node| self.nodes[node].default_only);
+        if default_only && orphan {
+            return assert_eq!(reason(created), "PERMISSION_DENIED");
         }
-        let bound = parent.is_some_and(|node| plain && self.nodes[node].bound);
-        let made = made.unwrap();
-        let node = self.push(made.id, parent.filter(|_| !orphan), made.info.expiry);
-        (node.batch, node.plain, node.bound) = (true, true, bound);
+        let bound = parent.is_some_and(|node| default_only && self.nodes[node].bound);
+        let created = created.unwrap();
+        let node = self.push(created.id, parent.filter(|_| !orphan), created.info.expiry);
+        (node.batch, node.default_only, node.bound) = (true, true, bound);
         node.path = PATHS[usize::from(orphan)];
     }
 
     /// Creates a child of root with one of a few custom IDs, so that IDs are reused after their
     /// tokens terminate.
-    fn create_chosen(&mut self, name: u8, count: u64) {
+    fn create_custom_id(&mut self, name: u8, count: u64) {
         let id = TokenId::custom(&format!("chosen-{name}")).unwrap();
         let ttl = TtlRequest::from(minutes(count));
         let request = CreateRequest {
@@ -476,17 +481,17 @@ impl Model {
             ttl,
             ..CreateRequest::default()
         };
-        match self.world.create(&self.root, request) {
-            Ok(made) => {
+        match self.cluster.create(&self.root, request) {
+            Ok(created) => {
                 for node in self.nodes.iter_mut().filter(|node| node.id == id) {
                     node.replaced = true;
                 }
-                let dead = (0..self.nodes.len()).filter(|&n| self.nodes[n].replaced);
+                let replaced = (0..self.nodes.len()).filter(|&n| self.nodes[n].replaced);
                 assert!(
-                    dead.into_iter().all(|node| !self.lives(node)),
+                    replaced.into_iter().all(|node| !self.is_valid(node)),
                     "a valid token's ID was reused"
                 );
-                self.push(id, None, made.info.expiry);
+                self.push(id, None, created.info.expiry);
             }
             // The previous token is still valid, or not yet cleaned up.
             Err(error) => assert_eq!(error.reason(), "INVALID_ARGUMENT"),
@@ -495,17 +500,17 @@ impl Model {
 
     fn push(&mut self, id: TokenId, parent: Option<usize>, expiry: Expiry) -> &mut Node {
         let depth = parent.map_or(1, |parent| self.nodes[parent].depth + 1);
-        let ends = expiry.at();
+        let expires = expiry.at();
         self.nodes.push(Node {
             id,
             parent,
             depth,
-            ends,
+            expires,
             revoked: false,
             replaced: false,
             batch: false,
-            of_role: false,
-            plain: false,
+            has_role: false,
+            default_only: false,
             bound: false,
             path: PATHS[0],
         });
@@ -520,7 +525,7 @@ impl Model {
             .filter(|(_, node)| !node.replaced)
         {
             assert_eq!(
-                self.world.alive(&node.id),
+                self.cluster.is_valid(&node.id),
                 self.usable(n),
                 "node {n} at depth {}",
                 node.depth
@@ -530,23 +535,23 @@ impl Model {
 
     /// Checks that after full cleanup exactly the valid tokens are stored.
     fn check_settled(&mut self) {
-        self.world.settle();
+        self.cluster.run_all_cleanup();
         self.check();
-        let stored = |&n: &usize| self.lives(n) && !self.nodes[n].batch;
-        let living: Vec<_> = (0..self.nodes.len()).filter(stored).collect();
-        let ending = living
+        let stored = |&n: &usize| self.is_valid(n) && !self.nodes[n].batch;
+        let valid: Vec<_> = (0..self.nodes.len()).filter(stored).collect();
+        let expiring = valid
             .iter()
-            .filter(|&&n| self.nodes[n].ends.is_some())
+            .filter(|&&n| self.nodes[n].expires.is_some())
             .count();
-        let [tokens, accessors, children, due] = self.world.counts();
+        let [tokens, accessors, children, due] = self.cluster.counts();
         assert_eq!(
             (tokens, accessors, due),
-            (living.len() + 1, living.len() + 1, ending)
+            (valid.len() + 1, valid.len() + 1, expiring)
         );
-        assert!(children <= living.len());
-        assert_eq!(self.world.revocations.tombstones().count(), 0);
-        assert_eq!(self.world.list_all(&self.root, 10).len(), tokens);
-        assert_eq!(self.world.rows::<TokenLeases>().len(), tokens);
+        assert!(children <= valid.len());
+        assert_eq!(self.cluster.revocations.tombstones().count(), 0);
+        assert_eq!(self.cluster.list_all(&self.root, 10).len(), tokens);
+        assert_eq!(self.cluster.rows::<TokenLeases>().len(), tokens);
     }
 }
 
@@ -568,17 +573,17 @@ proptest! {
         }
         model.check_settled();
         // Once everything has expired, only non-expiring tokens remain.
-        model.world.wait("200000h");
+        model.cluster.wait("200000h");
         model.check_settled();
-        prop_assert_eq!(model.world.revoked_paths().len(), 0);
+        prop_assert_eq!(model.cluster.revoked_paths().len(), 0);
     }
 }
 
 /// Checks the model on a chain of 50 tokens, with revoke-orphan and revocation at various depths.
 #[test]
-fn chains_of_fifty() {
+fn revocation_is_correct_in_a_chain_of_fifty() {
     for level in [0, 1, 24, 48, 49] {
-        for cut in [None, Some(0), Some(10), Some(30), Some(49)] {
+        for orphan_at in [None, Some(0), Some(10), Some(30), Some(49)] {
             let mut model = Model::new(level as u64);
             for _ in 0..50 {
                 model.run(&Step::Create {
@@ -590,8 +595,8 @@ fn chains_of_fifty() {
                 });
             }
             assert_eq!(model.nodes.last().map(|node| node.depth), Some(50));
-            if let Some(cut) = cut {
-                model.run(&Step::RevokeOrphan(cut));
+            if let Some(orphan_at) = orphan_at {
+                model.run(&Step::RevokeOrphan(orphan_at));
                 model.check();
             }
             model.run(&Step::Revoke(level));

@@ -7,27 +7,27 @@ use crate::{
 };
 
 /// Checks whether a caller is authorized for one action.
-type Asked = Box<dyn Fn(Context<'_>, &Caller) -> Result<(), TokenError>>;
+type Check = Box<dyn Fn(Context<'_>, &CallerToken) -> Result<(), TokenError>>;
 /// A policy path, a capability, and the check for the corresponding action.
-type Right = (&'static str, &'static str, Asked);
+type Case = (&'static str, &'static str, Check);
 
-fn right<A: Action>(
+fn case<A: Action>(
     path: &'static str,
-    verb: &'static str,
+    capability: &'static str,
     action: impl Fn() -> A + 'static,
-) -> Right {
-    let asked: Asked =
+) -> Case {
+    let check: Check =
         Box::new(move |context, caller| authorize(context, caller, action()).map(drop));
-    (path, verb, asked)
+    (path, capability, check)
 }
 
-fn run(path: &'static str, verb: &'static str, what: Administer) -> Right {
-    right(path, verb, move || what)
+fn admin_case(path: &'static str, capability: &'static str, action: Administer) -> Case {
+    case(path, capability, move || action)
 }
 
 /// Returns whether an action is root-protected. Add new actions here and to the tables below.
-fn is_protected(what: Administer) -> bool {
-    match what {
+fn is_protected(action: Administer) -> bool {
+    match action {
         Administer::Seal
         | Administer::StepDown
         | Administer::MintJoinToken
@@ -43,7 +43,7 @@ fn is_protected(what: Administer) -> bool {
         Administer::ShowMembers
         | Administer::ShowHa
         | Administer::ShowHealth
-        | Administer::ShowWatch
+        | Administer::ShowAutopilotConfig
         | Administer::ListVersions
         | Administer::ShowClusterVersion
         | Administer::ShowMetrics
@@ -63,7 +63,7 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
         (
             "sys/storage/raft/autopilot/configuration",
             "read",
-            ShowWatch,
+            ShowAutopilotConfig,
         ),
         ("sys/version-history", "list", ListVersions),
         ("sys/cluster-version", "read", ShowClusterVersion),
@@ -83,44 +83,44 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
         ("sys/key-status", "read", ShowKeyStatus),
         ("sys/rotate/config", "read", ShowRotationConfig),
     ];
-    for (step, verb, [root, recovery, generate]) in steps() {
-        all.push((root, verb, Rekey(Shares::Root, step)));
-        all.push((recovery, verb, Rekey(Shares::Recovery, step)));
-        all.push((generate, verb, GenerateRoot(step)));
+    for (step, capability, [root, recovery, generate]) in steps() {
+        all.push((root, capability, Rekey(ShareKind::Root, step)));
+        all.push((recovery, capability, Rekey(ShareKind::Recovery, step)));
+        all.push((generate, capability, GenerateRoot(step)));
     }
     all
 }
 
 /// Returns each quorum step with its capability and its paths for root rekey, recovery rekey and
 /// generate-root.
-fn steps() -> [(Step, &'static str, [&'static str; 3]); 9] {
+fn steps() -> [(QuorumStep, &'static str, [&'static str; 3]); 9] {
     let attempt = "sys/generate-root/attempt";
     let begin = ["sys/rotate/root/init", "sys/rotate/recovery/init", attempt];
-    let give = [
+    let update = [
         "sys/rotate/root/update",
         "sys/rotate/recovery/update",
         "sys/generate-root/update",
     ];
-    let prove = [
+    let verify = [
         "sys/rotate/root/verify",
         "sys/rotate/recovery/verify",
         attempt,
     ];
-    let keep = [
+    let backup = [
         "sys/rotate/root/backup",
         "sys/rotate/recovery/backup",
         attempt,
     ];
     [
-        (Step::Show, "read", begin),
-        (Step::Start, "update", begin),
-        (Step::Update, "update", give),
-        (Step::Cancel, "delete", begin),
-        (Step::ShowProof, "read", prove),
-        (Step::Prove, "update", prove),
-        (Step::ResetProof, "delete", prove),
-        (Step::ShowBackup, "read", keep),
-        (Step::DeleteBackup, "delete", keep),
+        (QuorumStep::Show, "read", begin),
+        (QuorumStep::Start, "update", begin),
+        (QuorumStep::Update, "update", update),
+        (QuorumStep::Cancel, "delete", begin),
+        (QuorumStep::ShowVerification, "read", verify),
+        (QuorumStep::Verify, "update", verify),
+        (QuorumStep::ResetVerification, "delete", verify),
+        (QuorumStep::ShowBackup, "read", backup),
+        (QuorumStep::DeleteBackup, "delete", backup),
     ]
 }
 
@@ -128,84 +128,84 @@ fn path(text: &str) -> Path {
     Path::parse(text).unwrap()
 }
 
-fn protected() -> Vec<Right> {
+fn protected() -> Vec<Case> {
     let tune = "sys/auth/token/tune";
     let mut all = vec![
-        right("auth/token/revoke-orphan", "update", || {
-            RevokeOrphan(Target::Caller)
+        case("auth/token/revoke-orphan", "update", || {
+            RevokeOrphan(TokenTarget::Caller)
         }),
-        right("auth/token/accessors", "list", || ListTokens),
-        right("auth/token/tidy", "update", || Tidy::Tokens),
-        right("sys/leases/tidy", "update", || Tidy::Leases),
-        right("sys/leases/revoke-force/a", "update", || {
+        case("auth/token/accessors", "list", || ListTokens),
+        case("auth/token/tidy", "update", || TidyAction::Tokens),
+        case("sys/leases/tidy", "update", || TidyAction::Leases),
+        case("sys/leases/revoke-force/a", "update", || {
             RevokePrefix::Forced(path("a"))
         }),
-        right(tune, "read", || TuneTokens::Show),
-        right(tune, "update", || {
+        case(tune, "read", || TuneTokens::Show),
+        case(tune, "update", || {
             TuneTokens::Change(TuningChange::default())
         }),
-        right("sys/remount", "update", || ManageMounts::Remount),
-        right("sys/auth/a", "update", || {
+        case("sys/remount", "update", || ManageMounts::Remount),
+        case("sys/auth/a", "update", || {
             ManageMounts::Mount(path("auth/a"))
         }),
-        right("sys/auth/a", "read", || ManageMounts::Read(path("auth/a"))),
-        right("sys/auth/a", "delete", || {
+        case("sys/auth/a", "read", || ManageMounts::Read(path("auth/a"))),
+        case("sys/auth/a", "delete", || {
             ManageMounts::Unmount(path("auth/a"))
         }),
-        right("sys/auth/a/tune", "update", || {
+        case("sys/auth/a/tune", "update", || {
             ManageMounts::Tune(path("auth/a"))
         }),
-        right("sys/auth/a/tune", "read", || {
+        case("sys/auth/a/tune", "read", || {
             ManageMounts::ReadTuning(path("auth/a"))
         }),
     ];
-    for (path, verb, what) in administration() {
-        if is_protected(what) {
-            all.push(run(path, verb, what));
+    for (path, capability, action) in administration() {
+        if is_protected(action) {
+            all.push(admin_case(path, capability, action));
         }
     }
     all
 }
 
 /// Returns actions that need no `sudo`, as a control for the protected ones.
-fn unprotected() -> Vec<Right> {
+fn unprotected() -> Vec<Case> {
     let mut all = vec![
-        right("sys/leases", "read", || ListLeases::Irrevocable),
-        right("sys/mounts", "read", || ManageMounts::List),
-        right("sys/mounts/a", "update", || ManageMounts::Mount(path("a"))),
-        right("sys/auth", "read", || ManageMounts::ListAuth),
-        right("auth/token/lookup", "update", || {
-            Lookup(Target::Id(TokenId::parse("hvs.a").unwrap()))
+        case("sys/leases", "read", || ListLeases::Irrevocable),
+        case("sys/mounts", "read", || ManageMounts::List),
+        case("sys/mounts/a", "update", || ManageMounts::Mount(path("a"))),
+        case("sys/auth", "read", || ManageMounts::ListAuth),
+        case("auth/token/lookup", "update", || {
+            Lookup(TokenTarget::Id(TokenId::parse("hvs.a").unwrap()))
         }),
     ];
-    for (path, verb, what) in administration() {
-        if !is_protected(what) {
-            all.push(run(path, verb, what));
+    for (path, capability, action) in administration() {
+        if !is_protected(action) {
+            all.push(admin_case(path, capability, action));
         }
     }
     all
 }
 
 #[test]
-fn root_protected_paths_need_sudo_beside_the_operation() {
-    let (mut world, root) = TestCluster::with_root(21);
-    let token = world.child(&root, "operator");
-    for (rights, needs_sudo) in [(protected(), true), (unprotected(), false)] {
-        assert!(rights.len() >= 9);
-        for (path, verb, asked) in rights {
-            let without = match needs_sudo {
+fn root_protected_paths_require_sudo_and_the_capability() {
+    let (mut cluster, root) = TestCluster::with_root(21);
+    let token = cluster.child(&root, "operator");
+    for (cases, needs_sudo) in [(protected(), true), (unprotected(), false)] {
+        assert!(cases.len() >= 9);
+        for (path, capability, check) in cases {
+            let without_sudo = match needs_sudo {
                 true => "SUDO_REQUIRED",
                 false => "OK",
             };
             for (capabilities, expected) in [
-                (format!("\"{verb}\""), without),
+                (format!("\"{capability}\""), without_sudo),
                 ("\"sudo\"".to_owned(), "PERMISSION_DENIED"),
-                (format!("\"{verb}\", \"sudo\""), "OK"),
+                (format!("\"{capability}\", \"sudo\""), "OK"),
             ] {
                 let text = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");
-                world.write_policy("operator", &text);
-                let asked = world.read(|context| asked(context, &identify(context, &token)?));
-                assert_eq!(reason(asked), expected, "{path}: {capabilities}");
+                cluster.write_policy("operator", &text);
+                let check = cluster.read(|context| check(context, &identify(context, &token)?));
+                assert_eq!(reason(check), expected, "{path}: {capabilities}");
             }
         }
     }

@@ -3,12 +3,12 @@
 
 use super::*;
 use crate::{
-    state::{Op, Reads, Txn},
+    state::{Op, Txn, ViewReadSet},
     types::limits::CLEANUP_ROWS_MAX,
 };
 
 /// Mirrors the resolver: returns whether any write touches the read set.
-pub(crate) fn conflict(reads: &Reads, txn: Txn) -> bool {
+pub(crate) fn conflict(reads: &ViewReadSet, txn: Txn) -> bool {
     let inside = |key: &[u8]| {
         reads.keys.iter().any(|read| read == key)
             || reads
@@ -26,27 +26,27 @@ pub(crate) fn conflict(reads: &Reads, txn: Txn) -> bool {
 
 /// Plans an operation without committing it.
 pub(crate) fn plan<T, E: std::fmt::Debug>(
-    world: &mut TestCluster,
+    cluster: &mut TestCluster,
     operation: impl FnOnce(Context<'_>, &mut dyn Random) -> Result<Plan<T>, E>,
-) -> (Reads, Txn) {
-    let view = View::new(&world.store, &world.barrier);
-    let (ttl, now) = (&world.ttl, world.now);
+) -> (ViewReadSet, Txn) {
+    let view = View::new(&cluster.store, &cluster.barrier);
+    let (ttl, now) = (&cluster.ttl, cluster.now);
     let context = Context {
         view: &view,
-        revocations: &world.revocations,
-        cache: &world.cache,
+        revocations: &cluster.revocations,
+        cache: &cluster.cache,
         ttl,
         now,
-        sent: &(),
+        parameters: &(),
         remote: None,
         wrap_ttl: None,
     };
-    let txn = operation(context, &mut world.random).unwrap().txn;
+    let txn = operation(context, &mut cluster.random).unwrap().txn;
     (view.into_reads(), txn)
 }
 
-fn plan_create(world: &mut TestCluster, caller: &TokenId) -> (Reads, Txn) {
-    plan(world, |context, random| {
+fn plan_create(cluster: &mut TestCluster, caller: &TokenId) -> (ViewReadSet, Txn) {
+    plan(cluster, |context, random| {
         let caller = identify(context, caller)?;
         create(
             &authorize(context, &caller, Create::default())?,
@@ -56,26 +56,33 @@ fn plan_create(world: &mut TestCluster, caller: &TokenId) -> (Reads, Txn) {
     })
 }
 
-fn plan_revoke(world: &mut TestCluster, caller: &TokenId, target: &TokenId) -> (Reads, Txn) {
-    plan(world, |context, random| {
+fn plan_revoke(
+    cluster: &mut TestCluster,
+    caller: &TokenId,
+    target: &TokenId,
+) -> (ViewReadSet, Txn) {
+    plan(cluster, |context, random| {
         let caller = identify(context, caller)?;
         revoke(
-            &authorize(context, &caller, Revoke(Target::Id(target.clone())))?,
+            &authorize(context, &caller, Revoke(TokenTarget::Id(target.clone())))?,
             random,
         )
     })
 }
 
 #[test]
-fn a_child_and_the_revocation_of_an_ancestor_collide() {
-    let (mut world, root) = TestCluster::with_root(1);
-    let top = world.create(&root, CreateRequest::default()).unwrap().id;
-    let middle = world.create(&top, CreateRequest::default()).unwrap().id;
-    let leaf = world.create(&middle, CreateRequest::default()).unwrap().id;
+fn child_creation_conflicts_with_revocation_of_an_ancestor() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    let top = cluster.create(&root, CreateRequest::default()).unwrap().id;
+    let middle = cluster.create(&top, CreateRequest::default()).unwrap().id;
+    let leaf = cluster
+        .create(&middle, CreateRequest::default())
+        .unwrap()
+        .id;
     // Creation conflicts with a tombstone on any ancestor, and with direct deletion of the parent.
     for revoked in [&top, &middle, &leaf] {
-        let (create_reads, create) = plan_create(&mut world, &leaf);
-        let (revoke_reads, revoke) = plan_revoke(&mut world, &root, revoked);
+        let (create_reads, create) = plan_create(&mut cluster, &leaf);
+        let (revoke_reads, revoke) = plan_revoke(&mut cluster, &root, revoked);
         assert!(conflict(&create_reads, revoke));
         // In the other order, a tombstone needs no conflict, because it also revokes the new child.
         if revoked == &leaf {
@@ -85,47 +92,47 @@ fn a_child_and_the_revocation_of_an_ancestor_collide() {
 }
 
 #[test]
-fn a_child_and_revoke_orphan_collide() {
-    let (mut world, root) = TestCluster::with_root(2);
-    let parent = world.create(&root, CreateRequest::default()).unwrap().id;
-    world.child(&parent, "a");
-    let (create_reads, _) = plan_create(&mut world, &parent);
-    let (_, cut) = plan(&mut world, |context, random| {
+fn child_creation_conflicts_with_revoke_orphan() {
+    let (mut cluster, root) = TestCluster::with_root(2);
+    let parent = cluster.create(&root, CreateRequest::default()).unwrap().id;
+    cluster.child(&parent, "a");
+    let (create_reads, _) = plan_create(&mut cluster, &parent);
+    let (_, orphaning) = plan(&mut cluster, |context, random| {
         let caller = identify(context, &root)?;
-        let action = RevokeOrphan(Target::Id(parent.clone()));
+        let action = RevokeOrphan(TokenTarget::Id(parent.clone()));
         revoke_orphan(&authorize(context, &caller, action)?, random)
     });
-    assert!(conflict(&create_reads, cut));
+    assert!(conflict(&create_reads, orphaning));
 }
 
 #[test]
-fn two_uses_collide_and_two_children_do_not() {
-    let (mut world, root) = TestCluster::with_root(3);
+fn two_uses_conflict_but_two_child_creations_do_not() {
+    let (mut cluster, root) = TestCluster::with_root(3);
     let request = CreateRequest {
         num_uses: std::num::NonZeroU32::new(5),
         ..CreateRequest::default()
     };
-    let limited = world.create(&root, request).unwrap().id;
-    let spend = |world: &mut TestCluster| {
-        plan(world, |context, random| {
+    let limited = cluster.create(&root, request).unwrap().id;
+    let spend = |cluster: &mut TestCluster| {
+        plan(cluster, |context, random| {
             let caller = identify(context, &limited)?;
             spend_use(context, &caller, random)
         })
     };
-    let (reads, _) = spend(&mut world);
-    let (_, txn) = spend(&mut world);
+    let (reads, _) = spend(&mut cluster);
+    let (_, txn) = spend(&mut cluster);
     assert!(conflict(&reads, txn));
 
-    let (reads, _) = plan_create(&mut world, &root);
-    let (_, txn) = plan_create(&mut world, &root);
+    let (reads, _) = plan_create(&mut cluster, &root);
+    let (_, txn) = plan_create(&mut cluster, &root);
     assert!(!conflict(&reads, txn));
 }
 
 #[test]
-fn one_chosen_id_is_given_once() {
-    let (mut world, root) = TestCluster::with_root(4);
-    let chosen = |world: &mut TestCluster| {
-        plan(world, |context, random| {
+fn two_creations_with_one_custom_id_conflict() {
+    let (mut cluster, root) = TestCluster::with_root(4);
+    let plan_custom = |cluster: &mut TestCluster| {
+        plan(cluster, |context, random| {
             let caller = identify(context, &root)?;
             let id = Some(TokenId::custom("chosen-id").unwrap());
             create(
@@ -138,157 +145,175 @@ fn one_chosen_id_is_given_once() {
             )
         })
     };
-    let (reads, _) = chosen(&mut world);
-    let (_, txn) = chosen(&mut world);
+    let (reads, _) = plan_custom(&mut cluster);
+    let (_, txn) = plan_custom(&mut cluster);
     assert!(conflict(&reads, txn));
 }
 
 #[test]
-fn a_renewal_and_the_end_of_the_same_token_collide() {
-    let (mut world, root) = TestCluster::with_root(5);
-    let id = world.child(&root, "a");
-    let (renew_reads, renewal) = plan(&mut world, |context, random| {
+fn renewal_conflicts_with_expiry_of_the_same_token() {
+    let (mut cluster, root) = TestCluster::with_root(5);
+    let id = cluster.child(&root, "a");
+    let (renew_reads, renewal) = plan(&mut cluster, |context, random| {
         let caller = identify(context, &id)?;
         renew(
-            &authorize(context, &caller, Renew(Target::Caller, of("1h")))?,
+            &authorize(
+                context,
+                &caller,
+                Renew(TokenTarget::Caller, ttl_request("1h")),
+            )?,
             None,
             random,
         )
     });
-    let row = world.rows::<TimeIndex>()[0].key.clone();
-    world.now = row.at;
-    let (expire_reads, end) = plan(&mut world, |context, random| {
+    let row = cluster.rows::<TimeIndex>()[0].key.clone();
+    cluster.now = row.at;
+    let (expire_reads, expiry) = plan(&mut cluster, |context, random| {
         expire(context, std::slice::from_ref(&row), random)
     });
-    assert!(conflict(&renew_reads, end));
+    assert!(conflict(&renew_reads, expiry));
     assert!(conflict(&expire_reads, renewal));
 }
 
 /// While a cleanup is paused below a token, that token is deleted by other means and recreated with
 /// the same custom ID. The resumed cleanup must not delete the new token.
 #[test]
-fn a_token_made_anew_outlives_the_clean_up_of_the_old_one() {
-    let (mut world, root) = TestCluster::with_root(6);
-    let ask = |id, ttl| CreateRequest {
+fn recreated_token_survives_cleanup_of_its_predecessor() {
+    let (mut cluster, root) = TestCluster::with_root(6);
+    let request = |id, ttl| CreateRequest {
         id,
         ttl,
         policies: policies(&["root"]),
         ..CreateRequest::default()
     };
-    let top = world.create(&root, ask(None, of("1000h"))).unwrap().id;
-    let chosen = || Some(TokenId::custom("chosen-id").unwrap());
-    let old = world.create(&top, ask(chosen(), of("1h"))).unwrap().id;
+    let top = cluster
+        .create(&root, request(None, ttl_request("1000h")))
+        .unwrap()
+        .id;
+    let custom_id = || Some(TokenId::custom("chosen-id").unwrap());
+    let old = cluster
+        .create(&top, request(custom_id(), ttl_request("1h")))
+        .unwrap()
+        .id;
     for _ in 0..CLEANUP_ROWS_MAX {
-        world.child(&old, "a");
+        cluster.child(&old, "a");
     }
-    world.revoke(&root, Target::Id(top.clone())).unwrap();
-    let hash = world.barrier.token_hash(&top);
-    let step = |world: &mut TestCluster, cursor| {
-        world
+    cluster.revoke(&root, TokenTarget::Id(top.clone())).unwrap();
+    let hash = cluster.barrier.token_hash(&top);
+    let step = |cluster: &mut TestCluster, cursor| {
+        cluster
             .commit(|context, _| clean_up(context, &hash, cursor, CLEANUP_ROWS_MAX))
             .unwrap()
     };
-    let Progress::More(mut cursor) = step(&mut world, Cursor::default()) else {
+    let TreeProgress::More(mut cursor) = step(&mut cluster, TreeCursor::default()) else {
         panic!("cleanup of this many children must take more than one step");
     };
-    world.wait("2h");
-    while world.expire(64) {}
-    let again = world.create(&root, ask(chosen(), of("1h")));
+    cluster.wait("2h");
+    while cluster.expire(64) {}
+    let again = cluster.create(&root, request(custom_id(), ttl_request("1h")));
     assert!(
         again.is_err(),
         "the old token's record must keep its ID taken"
     );
-    world.clean_up(&world.barrier.token_hash(&old));
-    world.create(&root, ask(chosen(), of("1h"))).unwrap();
-    while let Progress::More(next) = step(&mut world, cursor) {
+    cluster.clean_up(&cluster.barrier.token_hash(&old));
+    cluster
+        .create(&root, request(custom_id(), ttl_request("1h")))
+        .unwrap();
+    while let TreeProgress::More(next) = step(&mut cluster, cursor) {
         cursor = next;
     }
-    assert!(world.alive(&old));
+    assert!(cluster.is_valid(&old));
     // Only root and the new token remain.
-    assert_eq!(world.counts(), [2, 2, 1, 1]);
+    assert_eq!(cluster.counts(), [2, 2, 1, 1]);
 }
 
 /// Each of the last two root tokens can revoke itself without a warning while the other is valid.
 /// The second to commit must conflict, so that it is planned again and warned.
 #[test]
-fn the_ends_of_the_last_two_root_tokens_collide() {
-    let (mut world, root) = TestCluster::with_root(7);
-    let orphan = |world: &mut TestCluster, ttl| {
-        let wish = CreateRequest {
+fn revocations_of_the_last_two_root_tokens_conflict() {
+    let (mut cluster, root) = TestCluster::with_root(7);
+    let orphan = |cluster: &mut TestCluster, ttl| {
+        let request = CreateRequest {
             policies: policies(&["root"]),
             ttl,
             ..CreateRequest::default()
         };
-        let made = world.create_at(&root, CreatePath::Orphan, wish);
-        made.unwrap().id
+        let created = cluster.create_at(&root, CreatePath::Orphan, request);
+        created.unwrap().id
     };
-    let other = orphan(&mut world, TtlRequest::default());
-    let (reads, end) = plan_revoke(&mut world, &root, &root);
-    let (reads_of_other, end_of_other) = plan_revoke(&mut world, &other, &other);
-    assert!(conflict(&reads, end_of_other));
-    assert!(conflict(&reads_of_other, end));
+    let other = orphan(&mut cluster, TtlRequest::default());
+    let (reads, revocation) = plan_revoke(&mut cluster, &root, &root);
+    let (other_reads, other_revocation) = plan_revoke(&mut cluster, &other, &other);
+    assert!(conflict(&reads, other_revocation));
+    assert!(conflict(&other_reads, revocation));
 
     // Cleanup of a terminated root token causes no conflict.
-    world.revoke(&root, Target::Id(other)).unwrap();
-    orphan(&mut world, of("1h"));
-    world.wait("2h");
-    let (reads, _) = plan_revoke(&mut world, &root, &root);
-    let rows = world.rows::<TimeIndex>().into_iter().map(|row| row.key);
+    cluster.revoke(&root, TokenTarget::Id(other)).unwrap();
+    orphan(&mut cluster, ttl_request("1h"));
+    cluster.wait("2h");
+    let (reads, _) = plan_revoke(&mut cluster, &root, &root);
+    let rows = cluster.rows::<TimeIndex>().into_iter().map(|row| row.key);
     let rows: Vec<_> = rows.collect();
     assert_eq!(rows.len(), 1);
-    let (_, clean_up) = plan(&mut world, |context, random| expire(context, &rows, random));
+    let (_, clean_up) = plan(&mut cluster, |context, random| {
+        expire(context, &rows, random)
+    });
     assert!(!conflict(&reads, clean_up));
 }
 
 fn for_an_hour() -> CreateRequest {
     CreateRequest {
-        ttl: of("1h"),
+        ttl: ttl_request("1h"),
         ..CreateRequest::default()
     }
 }
 
 #[test]
-fn a_caller_of_an_older_view_is_looked_at_again() {
-    let (mut world, root) = TestCluster::with_root(5);
-    let token = world.create(&root, for_an_hour()).unwrap().id;
-    let seen = world.read(|context| identify(context, &token)).unwrap();
-    let asks = |world: &TestCluster| {
-        world.read(|context| authorize(context, &seen, Lookup(Target::Caller)).map(drop))
+fn caller_from_an_older_view_is_revalidated() {
+    let (mut cluster, root) = TestCluster::with_root(5);
+    let token = cluster.create(&root, for_an_hour()).unwrap().id;
+    let caller = cluster.read(|context| identify(context, &token)).unwrap();
+    let check = |cluster: &TestCluster| {
+        cluster.read(|context| authorize(context, &caller, Lookup(TokenTarget::Caller)).map(drop))
     };
-    assert_eq!(reason(asks(&world)), "OK");
+    assert_eq!(reason(check(&cluster)), "OK");
     // On a new view, the plan depends on everything that the caller's validity does, as if it had
     // been identified there.
-    let (reads, _) = plan(&mut world, |context, random| {
+    let (reads, _) = plan(&mut cluster, |context, random| {
         renew(
-            &authorize(context, &seen, Renew(Target::Caller, of("1h")))?,
+            &authorize(
+                context,
+                &caller,
+                Renew(TokenTarget::Caller, ttl_request("1h")),
+            )?,
             None,
             random,
         )
     });
-    let (_, revoked) = plan_revoke(&mut world, &root, &token);
+    let (_, revoked) = plan_revoke(&mut cluster, &root, &token);
     assert!(conflict(&reads, revoked));
-    world.revoke(&root, Target::Id(token)).unwrap();
-    assert_eq!(reason(asks(&world)), "INVALID_TOKEN");
+    cluster.revoke(&root, TokenTarget::Id(token)).unwrap();
+    assert_eq!(reason(check(&cluster)), "INVALID_TOKEN");
 }
 
 #[test]
-fn a_caller_is_looked_at_again_when_time_went_on() {
-    let (mut world, root) = TestCluster::with_root(6);
-    let token = world.create(&root, for_an_hour()).unwrap().id;
-    let view = View::new(&world.store, &world.barrier);
+fn caller_is_revalidated_when_time_advances() {
+    let (mut cluster, root) = TestCluster::with_root(6);
+    let token = cluster.create(&root, for_an_hour()).unwrap().id;
+    let view = View::new(&cluster.store, &cluster.barrier);
     let at = |now| Context {
         view: &view,
-        revocations: &world.revocations,
-        cache: &world.cache,
-        ttl: &world.ttl,
+        revocations: &cluster.revocations,
+        cache: &cluster.cache,
+        ttl: &cluster.ttl,
         now,
-        sent: &(),
+        parameters: &(),
         remote: None,
         wrap_ttl: None,
     };
-    let seen = identify(at(world.now), &token).unwrap();
-    let later = world.now.saturating_add("1h".parse().unwrap());
-    let asked = |now| authorize(at(now), &seen, Lookup(Target::Caller)).map(drop);
-    assert_eq!(reason(asked(world.now)), "OK");
-    assert_eq!(reason(asked(later)), "INVALID_TOKEN");
+    let caller = identify(at(cluster.now), &token).unwrap();
+    let later = cluster.now.saturating_add("1h".parse().unwrap());
+    let check = |now| authorize(at(now), &caller, Lookup(TokenTarget::Caller)).map(drop);
+    assert_eq!(reason(check(cluster.now)), "OK");
+    assert_eq!(reason(check(later)), "INVALID_TOKEN");
 }

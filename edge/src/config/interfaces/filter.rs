@@ -28,35 +28,42 @@ const NOT_FORWARDED: &[&str] = &[
 ];
 
 /// Regular expression metacharacters that are not supported inside a name pattern.
-const SIGNS: [char; 9] = ['*', '+', '?', '[', '(', '{', '\\', '^', '$'];
+const UNSUPPORTED_METACHARACTERS: [char; 9] = ['*', '+', '?', '[', '(', '{', '\\', '^', '$'];
 
 pub(super) type Filter<'a> = Box<dyn Fn(&Interface) -> bool + 'a>;
 
 /// Builds a filter from a selector and its value.
-pub(super) fn filter<'a>(what: &str, value: &'a str) -> Result<Filter<'a>, String> {
-    let unknown = || format!("{what:?} {value:?} is not a supported address filter");
-    Ok(match (what, value.to_ascii_lowercase().as_str()) {
+pub(super) fn filter<'a>(selector: &str, value: &'a str) -> Result<Filter<'a>, String> {
+    let unknown = || format!("{selector:?} {value:?} is not a supported address filter");
+    Ok(match (selector, value.to_ascii_lowercase().as_str()) {
         ("name", _) => {
-            if value.split('|').any(|one| text_of(one).contains(SIGNS)) {
+            if value
+                .split('|')
+                .any(|one| strip_anchors(one).contains(UNSUPPORTED_METACHARACTERS))
+            {
                 return Err(unknown());
             }
-            Box::new(move |one| value.split('|').any(|pattern| fits(pattern, &one.name)))
+            Box::new(move |one| {
+                value
+                    .split('|')
+                    .any(|pattern| matches_name(pattern, &one.name))
+            })
         }
         ("network", _) => {
             let network: IpNet = value.parse().map_err(|_| unknown())?;
-            Box::new(move |one| network.contains(&one.at))
+            Box::new(move |one| network.contains(&one.net))
         }
         ("size", _) => {
             let bits: u8 = value.parse().map_err(|_| unknown())?;
-            Box::new(move |one| one.at.prefix_len() == bits)
+            Box::new(move |one| one.net.prefix_len() == bits)
         }
         ("rfc" | "rfcs" | "RFC", number) => {
-            let networks = networks_of(number).ok_or_else(unknown)?;
-            Box::new(move |one| lies_in(networks, one))
+            let networks = rfc_networks(number).ok_or_else(unknown)?;
+            Box::new(move |one| is_in_any(networks, one))
         }
         ("type", "ip") => Box::new(|_| true),
-        ("type", "ipv4") => Box::new(|one| one.at.addr().is_ipv4()),
-        ("type", "ipv6") => Box::new(|one| one.at.addr().is_ipv6()),
+        ("type", "ipv4") => Box::new(|one| one.net.addr().is_ipv4()),
+        ("type", "ipv6") => Box::new(|one| one.net.addr().is_ipv6()),
         ("flag" | "flags", names) => by_flags(names).ok_or_else(unknown)?,
         _ => return Err(unknown()),
     })
@@ -74,23 +81,23 @@ fn by_flags(names: &str) -> Option<Filter<'static>> {
             "point-to-point" => flags |= POINT_TO_POINT,
             "loopback" => {
                 flags |= LOOPBACK;
-                kinds.push(|one| one.at.addr().is_loopback());
+                kinds.push(|one| one.net.addr().is_loopback());
             }
-            "forwardable" => kinds.push(|one| !lies_in(NOT_FORWARDED, one)),
-            "link-local unicast" => kinds.push(|one| lies_in(LINK_LOCAL, one)),
+            "forwardable" => kinds.push(|one| !is_in_any(NOT_FORWARDED, one)),
+            "link-local unicast" => kinds.push(|one| is_in_any(LINK_LOCAL, one)),
             _ => return None,
         }
     }
     Some(Box::new(move |one| {
         let has_all = flags != 0 && one.flags & flags == flags;
-        has_all || kinds.iter().any(|is| is(one))
+        has_all || kinds.iter().any(|has_kind| has_kind(one))
     }))
 }
 
 /// Matches a name against a minimal regular expression: literal text with optional anchors and `.`
 /// wildcards.
-fn fits(pattern: &str, name: &str) -> bool {
-    let (text, name) = (text_of(pattern).as_bytes(), name.as_bytes());
+fn matches_name(pattern: &str, name: &str) -> bool {
+    let (text, name) = (strip_anchors(pattern).as_bytes(), name.as_bytes());
     let Some(last) = name.len().checked_sub(text.len()) else {
         return false;
     };
@@ -98,27 +105,27 @@ fn fits(pattern: &str, name: &str) -> bool {
     let to = if pattern.starts_with('^') { 0 } else { last };
     (from..=to).any(|at| {
         let mut pairs = name[at..].iter().zip(text);
-        pairs.all(|(one, wanted)| one == wanted || *wanted == b'.')
+        pairs.all(|(one, expected)| one == expected || *expected == b'.')
     })
 }
 
 /// Returns the pattern without its anchors.
-fn text_of(pattern: &str) -> &str {
+fn strip_anchors(pattern: &str) -> &str {
     let text = pattern.strip_prefix('^').unwrap_or(pattern);
     text.strip_suffix('$').unwrap_or(text)
 }
 
 pub(super) fn is_private(one: &Interface) -> bool {
-    networks_of("6890").is_some_and(|networks| lies_in(networks, one))
+    rfc_networks("6890").is_some_and(|networks| is_in_any(networks, one))
 }
 
-fn lies_in(networks: &[&str], one: &Interface) -> bool {
-    let has = |network: IpNet| network.contains(&one.at.addr());
+fn is_in_any(networks: &[&str], one: &Interface) -> bool {
+    let has = |network: IpNet| network.contains(&one.net.addr());
     networks.iter().any(|text| text.parse().is_ok_and(has))
 }
 
 /// Returns the networks that an RFC reserves.
-fn networks_of(rfc: &str) -> Option<&'static [&'static str]> {
+fn rfc_networks(rfc: &str) -> Option<&'static [&'static str]> {
     Some(match rfc {
         "1918" => &["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"],
         "4193" => &["fc00::/7"],

@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-use super::Foreign::{Ignored, Refused, RefusedUnlessFalse};
+use super::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use super::{
-    ADDRESS, Foreign, ForeignKeys, Key, PATH, REQUEST_DURATION, Table, Takes, duration, edge,
-    joined, key, no, none,
+    ADDRESS, ConfigKey, KeyTable, PATH, REQUEST_DURATION, UnsupportedKey, UnsupportedKeys,
+    ValueType, default_limits, duration, joined, key, no, none,
 };
 use crate::config::defaults::{DAY, HOUR, SECOND};
 use crate::limits::{self, TLS_RELOAD_POLL_MS};
 
-const TLS_VERSION: Takes = Takes::Text("`tls12` or `tls13`");
+const TLS_VERSION: ValueType = ValueType::Text("`tls12` or `tls13`");
 const MINUTE: Duration = Duration::from_secs(60);
 const TEN_MINUTES: Duration = Duration::from_secs(600);
 const MONTH: Duration = Duration::from_secs(30 * 86_400);
 const NO_FORWARDED_CERTIFICATES: &str =
     "client certificates are accepted only from the TLS connection";
-const NETWORKS: Takes =
-    Takes::Text("IP addresses or CIDR blocks, as a list or a comma-separated string");
+const NETWORKS: ValueType =
+    ValueType::Text("IP addresses or CIDR blocks, as a list or a comma-separated string");
 /// Far more than any real proxy chain.
 const HOP_SKIPS_MAX: u64 = 100;
 const JSON_LIMITS: &str = "JSON body limits are not configurable";
@@ -26,24 +26,24 @@ const NO_ACME: &str = "certificates are loaded from files, and reloaded when the
 const NO_SOCKET: &str = "it applies only to listener \"unix\"";
 
 /// `listener "tcp"`.
-pub const LISTENER: Table = Table {
+pub const LISTENER: KeyTable = KeyTable {
     stanza: "listener \"tcp\"",
     about: "A TCP listener for clients. TLS is enabled unless `tls_disable` is set.",
-    keys: &joined::<Key, { TCP.len() + COMMON.len() }>(TCP, COMMON),
-    foreign: &joined::<(&str, Foreign), { TCP_FOREIGN.len() + FOREIGN.len() }>(
-        TCP_FOREIGN,
-        FOREIGN,
-    ),
+    keys: &joined::<ConfigKey, { TCP.len() + COMMON.len() }>(TCP, COMMON),
+    unsupported: &joined::<
+        (&str, UnsupportedKey),
+        { TCP_UNSUPPORTED.len() + COMMON_UNSUPPORTED.len() },
+    >(TCP_UNSUPPORTED, COMMON_UNSUPPORTED),
 };
 
-pub(super) const HEALTH_ADDRESS: Key = key(
+pub(super) const HEALTH_ADDRESS: ConfigKey = key(
     "health_address",
     ADDRESS,
     none,
     "Address of an additional plaintext listener that serves only health checks.",
 );
 
-const TCP: &[Key] = &[
+const TCP: &[ConfigKey] = &[
     key(
         "address",
         ADDRESS,
@@ -59,26 +59,26 @@ const TCP: &[Key] = &[
     ),
     key(
         "x_forwarded_for_hop_skips",
-        Takes::Number(0, HOP_SKIPS_MAX),
+        ValueType::Number(0, HOP_SKIPS_MAX),
         || "0".into(),
         "Number of trailing addresses in `X-Forwarded-For` to skip, because they belong to \
          other proxies.",
     ),
     key(
         "x_forwarded_for_reject_not_present",
-        Takes::Flag,
+        ValueType::Flag,
         no,
         "Reject requests from trusted proxies that have no `X-Forwarded-For` header.",
     ),
     key(
         "x_forwarded_for_reject_not_authorized",
-        Takes::Flag,
+        ValueType::Flag,
         no,
         "Reject requests with an `X-Forwarded-For` header from untrusted addresses.",
     ),
     key(
         "proxy_protocol_behavior",
-        Takes::Text("`use_always`, `allow_authorized` or `deny_unauthorized`"),
+        ValueType::Text("`use_always`, `allow_authorized` or `deny_unauthorized`"),
         none,
         "Accept a PROXY protocol header, which reports the client's address, at the start \
          of a connection.",
@@ -91,7 +91,7 @@ const TCP: &[Key] = &[
     ),
     key(
         "tls_disable",
-        Takes::Flag,
+        ValueType::Flag,
         no,
         "Disable TLS. Anyone on the network path can then read tokens.",
     ),
@@ -115,13 +115,13 @@ const TCP: &[Key] = &[
     ),
     key(
         "tls_require_and_verify_client_cert",
-        Takes::Flag,
+        ValueType::Flag,
         no,
         "Reject clients that do not present a valid certificate.",
     ),
     key(
         "tls_disable_client_certs",
-        Takes::Flag,
+        ValueType::Flag,
         no,
         "Do not request client certificates, even if `tls_client_ca_file` is set.",
     ),
@@ -139,25 +139,25 @@ const TCP: &[Key] = &[
     ),
     key(
         "tls_cipher_suites",
-        Takes::Text("comma-separated names"),
+        ValueType::Text("comma-separated names"),
         || "all supported suites".into(),
         "TLS 1.2 cipher suites. Suites without forward secrecy or authenticated encryption \
          are not supported.",
     ),
     key(
         "tls_reload_interval",
-        Takes::Duration(SECOND, HOUR),
+        ValueType::Duration(SECOND, HOUR),
         || duration(Duration::from_millis(TLS_RELOAD_POLL_MS)),
         "Interval between checks for changed TLS files. Changes apply without a restart.",
     ),
 ];
 
 /// The keys that TCP and Unix listeners share.
-pub(super) const COMMON: &[Key] = &[
+pub(super) const COMMON: &[ConfigKey] = &[
     key(
         "max_request_size",
-        Takes::Number(1 << 10, limits::REQUEST_BYTES_CEILING as u64),
-        || edge().request_bytes_max.to_string(),
+        ValueType::Number(1 << 10, limits::REQUEST_BYTES_CEILING as u64),
+        || default_limits().request_bytes_max.to_string(),
         "Maximum size of a request in bytes. Values above the range are clamped.",
     ),
     key(
@@ -168,68 +168,68 @@ pub(super) const COMMON: &[Key] = &[
     ),
     key(
         "max_connections",
-        Takes::Number(1, limits::CONNECTIONS_CEILING as u64),
-        || edge().connections_max.to_string(),
+        ValueType::Number(1, limits::CONNECTIONS_CEILING as u64),
+        || default_limits().connections_max.to_string(),
         "Maximum number of concurrent connections.",
     ),
     key(
         "max_connection_age",
-        Takes::Duration(SECOND, MONTH),
-        || duration(edge().connection_age_max),
+        ValueType::Duration(SECOND, MONTH),
+        || duration(default_limits().connection_age_max),
         "Age at which a connection starts to close gracefully.",
     ),
     key(
         "max_connection_age_grace",
-        Takes::Duration(SECOND, HOUR),
-        || duration(edge().connection_age_grace),
+        ValueType::Duration(SECOND, HOUR),
+        || duration(default_limits().connection_age_grace),
         "Time after `max_connection_age` at which the connection is closed forcibly.",
     ),
     key(
         "max_connection_idle",
-        Takes::Duration(SECOND, DAY),
-        || duration(edge().connection_idle_max),
+        ValueType::Duration(SECOND, DAY),
+        || duration(default_limits().connection_idle_max),
         "Idle time after which a connection is closed.",
     ),
     key(
         "max_concurrent_streams",
-        Takes::Number(1, limits::CONCURRENT_STREAMS_CEILING as u64),
-        || edge().concurrent_streams_max.to_string(),
+        ValueType::Number(1, limits::CONCURRENT_STREAMS_CEILING as u64),
+        || default_limits().concurrent_streams_max.to_string(),
         "Maximum number of concurrent calls on one connection.",
     ),
     key(
         "max_inflight_requests",
-        Takes::Number(1, limits::INFLIGHT_REQUESTS_CEILING as u64),
-        || edge().inflight_requests_max.to_string(),
+        ValueType::Number(1, limits::INFLIGHT_REQUESTS_CEILING as u64),
+        || default_limits().inflight_requests_max.to_string(),
         "Maximum number of requests in progress at once.",
     ),
     key(
         "max_header_size",
-        Takes::Number(4 << 10, limits::HEADER_BYTES_CEILING as u64),
-        || edge().header_bytes_max.to_string(),
+        ValueType::Number(4 << 10, limits::HEADER_BYTES_CEILING as u64),
+        || default_limits().header_bytes_max.to_string(),
         "Maximum size of a request's headers in bytes.",
     ),
     key(
         "handshake_timeout",
-        Takes::Duration(SECOND, MINUTE),
-        || duration(edge().handshake_max),
+        ValueType::Duration(SECOND, MINUTE),
+        || duration(default_limits().handshake_max),
         "Time allowed to complete the handshake.",
     ),
     key(
         "drain_timeout",
-        Takes::Duration(Duration::ZERO, TEN_MINUTES),
-        || duration(edge().drain_max),
+        ValueType::Duration(Duration::ZERO, TEN_MINUTES),
+        || duration(default_limits().drain_max),
         "Time that in-flight calls have to finish on shutdown.",
     ),
 ];
 
-const TCP_FOREIGN: ForeignKeys = &[
+const TCP_UNSUPPORTED: UnsupportedKeys = &[
     ("socket_mode", Ignored(NO_SOCKET)),
     ("socket_user", Ignored(NO_SOCKET)),
     ("socket_group", Ignored(NO_SOCKET)),
 ];
 
 /// Vault and OpenBao keys that neither kind of listener supports.
-pub(super) const FOREIGN: ForeignKeys = &[
+pub(super) const COMMON_UNSUPPORTED: UnsupportedKeys = &[
     (
         "tls_prefer_server_cipher_suites",
         Ignored("obsolete in Vault too"),
@@ -246,7 +246,7 @@ pub(super) const FOREIGN: ForeignKeys = &[
         "tls_auto_reload_interval",
         Ignored("use tls_reload_interval instead"),
     ),
-    ("tls_acme_domains", Refused(NO_ACME)),
+    ("tls_acme_domains", Rejected(NO_ACME)),
     ("tls_acme_ca_directory", Ignored(NO_ACME)),
     ("tls_acme_ca_root", Ignored(NO_ACME)),
     ("tls_acme_cache_path", Ignored(NO_ACME)),
@@ -259,11 +259,11 @@ pub(super) const FOREIGN: ForeignKeys = &[
     ("tls_acme_test_ca_directory", Ignored(NO_ACME)),
     (
         "x_forwarded_for_client_cert_header",
-        Refused(NO_FORWARDED_CERTIFICATES),
+        Rejected(NO_FORWARDED_CERTIFICATES),
     ),
     (
         "x_forwarded_for_client_cert_header_decoders",
-        Refused(NO_FORWARDED_CERTIFICATES),
+        Rejected(NO_FORWARDED_CERTIFICATES),
     ),
     (
         "http_idle_timeout",
@@ -287,7 +287,7 @@ pub(super) const FOREIGN: ForeignKeys = &[
     ("max_json_string_value_length", Ignored(JSON_LIMITS)),
     ("max_json_object_entry_count", Ignored(JSON_LIMITS)),
     ("max_json_array_element_count", Ignored(JSON_LIMITS)),
-    ("chroot_namespace", Refused("Tenure has no namespaces")),
+    ("chroot_namespace", Rejected("Tenure has no namespaces")),
     (
         "custom_response_headers",
         Ignored("custom response headers are not supported"),
@@ -314,20 +314,20 @@ pub(super) const FOREIGN: ForeignKeys = &[
     ),
     (
         "redact_addresses",
-        RefusedUnlessFalse("redaction is not implemented"),
+        RejectedUnlessFalse("redaction is not implemented"),
     ),
     (
         "redact_cluster_name",
-        RefusedUnlessFalse("redaction is not implemented"),
+        RejectedUnlessFalse("redaction is not implemented"),
     ),
     (
         "redact_version",
-        RefusedUnlessFalse("redaction is not implemented"),
+        RejectedUnlessFalse("redaction is not implemented"),
     ),
     (
         "disable_request_limiter",
         Ignored("the in-flight request limit can be raised but not disabled"),
     ),
-    ("purpose", Refused("listeners serve only the client API")),
+    ("purpose", Rejected("listeners serve only the client API")),
     ("proxy_api", Ignored("it applies only to a proxy")),
 ];

@@ -15,33 +15,33 @@ use crate::limits::{self, EdgeLimits};
 
 /// The keys of one kind of stanza.
 #[derive(Debug)]
-pub struct Table {
+pub struct KeyTable {
     /// The stanza's syntax, such as `listener "tcp"`. Empty for the top level of a file.
     pub stanza: &'static str,
     /// A description for the generated reference.
     pub about: &'static str,
     /// The supported keys.
-    pub keys: &'static [Key],
+    pub keys: &'static [ConfigKey],
     /// Vault and OpenBao keys that Tenure does not support.
-    pub foreign: ForeignKeys,
+    pub unsupported: UnsupportedKeys,
 }
 
 /// The description of a configuration key.
 #[derive(Clone, Copy, Debug)]
-pub struct Key {
+pub struct ConfigKey {
     /// The key's name.
     pub name: &'static str,
     /// The type and range of its value.
-    pub takes: Takes,
+    pub value_type: ValueType,
     /// Returns the default value, for the generated reference.
     pub default: fn() -> String,
     /// A description for the generated reference.
-    pub meaning: &'static str,
+    pub description: &'static str,
 }
 
 /// The type and range of a key's value.
 #[derive(Clone, Copy, Debug)]
-pub enum Takes {
+pub enum ValueType {
     /// `true` or `false`, also as 1, 0 or a string.
     Flag,
     /// An integer in an inclusive range.
@@ -56,23 +56,23 @@ pub enum Takes {
 
 /// How to handle a Vault key that Tenure does not support. The last field is the reason to report.
 #[derive(Clone, Copy, Debug)]
-pub enum Foreign {
+pub enum UnsupportedKey {
     /// Ignoring the key is harmless, so it produces a warning.
     Ignored(&'static str),
     /// Ignoring the key would break something that the operator relies on, so it is an error.
-    Refused(&'static str),
+    Rejected(&'static str),
     /// `false` matches Tenure's behaviour. Any other value is an error.
-    RefusedUnlessFalse(&'static str),
+    RejectedUnlessFalse(&'static str),
     /// The given value matches Tenure's behaviour. Any other value is an error.
-    RefusedUnless(&'static str, &'static str),
+    RejectedUnless(&'static str, &'static str),
 }
 
 /// A list of unsupported keys and their handling.
-pub type ForeignKeys = &'static [(&'static str, Foreign)];
+pub type UnsupportedKeys = &'static [(&'static str, UnsupportedKey)];
 
-impl Table {
+impl KeyTable {
     /// Returns the key with this name.
-    pub fn key(&self, name: &str) -> Option<&'static Key> {
+    pub fn key(&self, name: &str) -> Option<&'static ConfigKey> {
         self.keys.iter().find(|key| key.name == name)
     }
 }
@@ -91,26 +91,26 @@ pub fn duration(duration: Duration) -> String {
 }
 
 /// A local file system path.
-pub const PATH: Takes = Takes::Text("path");
+pub const PATH: ValueType = ValueType::Text("path");
 /// Any string.
-pub const TEXT: Takes = Takes::Text("string");
+pub const TEXT: ValueType = ValueType::Text("string");
 /// A URL with a scheme, host and port.
-pub const URL: Takes = Takes::Text("URL");
+pub const URL: ValueType = ValueType::Text("URL");
 /// A listen address.
-pub const ADDRESS: Takes = Takes::Text("address and port");
+pub const ADDRESS: ValueType = ValueType::Text("address and port");
 /// A secret, or a reference to a file or environment variable that contains it.
-pub const SECRET: Takes = Takes::Text("string, `file://…` or `env://…`");
+pub const SECRET: ValueType = ValueType::Text("string, `file://…` or `env://…`");
 
 /// Concatenates two slices at compile time. `N` must be their total length.
-pub const fn joined<T: Copy, const N: usize>(first: &[T], then: &[T]) -> [T; N] {
+pub const fn joined<T: Copy, const N: usize>(first: &[T], second: &[T]) -> [T; N] {
     let mut all = [first[0]; N];
-    let mut at = 0;
-    while at < N {
-        all[at] = match at < first.len() {
-            true => first[at],
-            false => then[at - first.len()],
+    let mut index = 0;
+    while index < N {
+        all[index] = match index < first.len() {
+            true => first[index],
+            false => second[index - first.len()],
         };
-        at += 1;
+        index += 1;
     }
     all
 }
@@ -118,15 +118,15 @@ pub const fn joined<T: Copy, const N: usize>(first: &[T], then: &[T]) -> [T; N] 
 /// Creates a key description.
 pub const fn key(
     name: &'static str,
-    takes: Takes,
+    value_type: ValueType,
     default: fn() -> String,
-    meaning: &'static str,
-) -> Key {
-    Key {
+    description: &'static str,
+) -> ConfigKey {
+    ConfigKey {
         name,
-        takes,
+        value_type,
         default,
-        meaning,
+        description,
     }
 }
 
@@ -145,12 +145,12 @@ pub fn no() -> String {
     "false".to_owned()
 }
 
-fn edge() -> EdgeLimits {
+fn default_limits() -> EdgeLimits {
     EdgeLimits::default()
 }
 
 /// The type and range of a request timeout.
-pub const REQUEST_DURATION: Takes = Takes::Duration(
+pub const REQUEST_DURATION: ValueType = ValueType::Duration(
     SECOND,
     Duration::from_millis(limits::REQUEST_DURATION_CEILING_MS),
 );

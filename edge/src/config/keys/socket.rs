@@ -1,26 +1,29 @@
 //! The keys of `listener "unix"`.
 
-use super::Foreign::{Ignored, Refused, RefusedUnless, RefusedUnlessFalse};
-use super::listener::{COMMON, FOREIGN, HEALTH_ADDRESS};
-use super::{Foreign, ForeignKeys, Key, PATH, TEXT, Table, Takes, joined, key, needed};
+use super::UnsupportedKey::{Ignored, Rejected, RejectedUnless, RejectedUnlessFalse};
+use super::listener::{COMMON, COMMON_UNSUPPORTED, HEALTH_ADDRESS};
+use super::{
+    ConfigKey, KeyTable, PATH, TEXT, UnsupportedKey, UnsupportedKeys, ValueType, joined, key,
+    needed,
+};
 
-const PLAIN: &str = "a Unix socket is local and never uses TLS";
+const NO_TLS: &str = "a Unix socket is local and never uses TLS";
 const NO_PROXIES: &str = "clients of a Unix socket have no IP address";
 
 /// `listener "unix"`.
-pub const SOCKET: Table = Table {
+pub const SOCKET: KeyTable = KeyTable {
     stanza: "listener \"unix\"",
     about: "A Unix socket for local clients, which serves gRPC and HTTP without TLS. Limits \
          treat all of its connections as one client. They have no IP address, so tokens with \
          bound CIDRs are rejected.",
-    keys: &joined::<Key, { UNIX.len() + COMMON.len() }>(UNIX, COMMON),
-    foreign: &joined::<(&str, Foreign), { UNIX_FOREIGN.len() + FOREIGN.len() }>(
-        UNIX_FOREIGN,
-        FOREIGN,
-    ),
+    keys: &joined::<ConfigKey, { UNIX.len() + COMMON.len() }>(UNIX, COMMON),
+    unsupported: &joined::<
+        (&str, UnsupportedKey),
+        { UNIX_UNSUPPORTED.len() + COMMON_UNSUPPORTED.len() },
+    >(UNIX_UNSUPPORTED, COMMON_UNSUPPORTED),
 };
 
-const UNIX: &[Key] = &[
+const UNIX: &[ConfigKey] = &[
     key(
         "address",
         PATH,
@@ -30,7 +33,7 @@ const UNIX: &[Key] = &[
     ),
     key(
         "socket_mode",
-        Takes::Text("octal digits, such as `0660`"),
+        ValueType::Text("octal digits, such as `0660`"),
         || "0600; 0660 with a `socket_group`".into(),
         "File mode of the socket. Any user with write permission can connect.",
     ),
@@ -49,35 +52,35 @@ const UNIX: &[Key] = &[
     HEALTH_ADDRESS,
     key(
         "tls_disable",
-        Takes::Flag,
+        ValueType::Flag,
         || "true".into(),
         "Has no effect: a Unix socket never uses TLS.",
     ),
 ];
 
 /// Keys that apply only to TCP listeners.
-const UNIX_FOREIGN: ForeignKeys = &[
-    ("tls_cert_file", Ignored(PLAIN)),
-    ("tls_key_file", Ignored(PLAIN)),
-    ("tls_min_version", Ignored(PLAIN)),
-    ("tls_max_version", Ignored(PLAIN)),
-    ("tls_cipher_suites", Ignored(PLAIN)),
-    ("tls_client_ca_file", Refused(PLAIN)),
+const UNIX_UNSUPPORTED: UnsupportedKeys = &[
+    ("tls_cert_file", Ignored(NO_TLS)),
+    ("tls_key_file", Ignored(NO_TLS)),
+    ("tls_min_version", Ignored(NO_TLS)),
+    ("tls_max_version", Ignored(NO_TLS)),
+    ("tls_cipher_suites", Ignored(NO_TLS)),
+    ("tls_client_ca_file", Rejected(NO_TLS)),
     (
         "tls_require_and_verify_client_cert",
-        RefusedUnlessFalse(PLAIN),
+        RejectedUnlessFalse(NO_TLS),
     ),
-    ("tls_disable_client_certs", Ignored(PLAIN)),
-    ("x_forwarded_for_authorized_addrs", Refused(NO_PROXIES)),
-    ("x_forwarded_for_hop_skips", RefusedUnless("0", NO_PROXIES)),
+    ("tls_disable_client_certs", Ignored(NO_TLS)),
+    ("x_forwarded_for_authorized_addrs", Rejected(NO_PROXIES)),
+    ("x_forwarded_for_hop_skips", RejectedUnless("0", NO_PROXIES)),
     (
         "x_forwarded_for_reject_not_present",
-        RefusedUnlessFalse(NO_PROXIES),
+        RejectedUnlessFalse(NO_PROXIES),
     ),
     (
         "x_forwarded_for_reject_not_authorized",
-        RefusedUnlessFalse(NO_PROXIES),
+        RejectedUnlessFalse(NO_PROXIES),
     ),
-    ("proxy_protocol_behavior", Refused(NO_PROXIES)),
-    ("proxy_protocol_authorized_addrs", Refused(NO_PROXIES)),
+    ("proxy_protocol_behavior", Rejected(NO_PROXIES)),
+    ("proxy_protocol_authorized_addrs", Rejected(NO_PROXIES)),
 ];

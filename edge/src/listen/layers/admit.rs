@@ -6,25 +6,27 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use http::{HeaderMap, Method, Request, Response};
-use tenure_places::{Bounds, Claim, Full, Network, Place, Places, Preemptible};
+use tenure_admission::{
+    AdmissionError, ClientNetwork, FairLimiter, Preemptible, Slot, SlotClass, SlotLimits,
+};
 use tonic::Code;
 use tonic::body::Body;
 
 use super::super::conn::ConnInfo;
 use super::super::protocol::Protocol;
-use super::super::refusal::{Applied, refusal};
-use super::super::{Edge, Operators};
-use super::origin::client_of;
+use super::super::status::{Applied, error_status};
+use super::super::{Edge, OperatorMatcher};
+use super::client_address::client_address;
 use super::responses::MeteredBody;
-use super::{BodyBudget, Next, Step};
+use super::{BodyBudget, Middleware, Next};
 use crate::limits::{EdgeLimits, HEALTH_CALLS_MAX};
-use crate::telemetry::{Metrics, Shed};
+use crate::telemetry::{Metrics, ShedReason};
 
 /// Returns whether the request is a health check. Health checks have a separate limit, so that a
 /// busy node does not look dead and health checks cannot crowd out other requests.
 fn is_health(request: &Request<Body>) -> bool {
     let path = request.uri().path();
-    match Protocol::of(request) {
+    match Protocol::from_request(request) {
         Protocol::Grpc => matches!(
             path,
             "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch"
@@ -37,7 +39,7 @@ fn is_health(request: &Request<Body>) -> bool {
 
 /// Returns whether the request is one that key holders need on a sealed node, and that requires no
 /// token.
-fn is_for_operators(request: &Request<Body>) -> bool {
+fn is_seal_request(request: &Request<Body>) -> bool {
     matches!(
         request.uri().path(),
         "/tenure.v1.SealService/GetSealStatus"
@@ -49,98 +51,109 @@ fn is_for_operators(request: &Request<Body>) -> bool {
 
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct Admit {
-    running: Places<Network>,
+    running: FairLimiter<ClientNetwork>,
     /// The same calls by token hash, so that a token used from many addresses is still limited to
     /// one share.
-    running_of_token: Places<u64>,
-    open: Places<Network>,
+    running_by_token: FairLimiter<u64>,
+    open: FairLimiter<ClientNetwork>,
     bodies: BodyBudget,
-    health: Places<Network>,
+    health: FairLimiter<ClientNetwork>,
     hasher: RandomState,
-    operators: Operators,
+    operators: OperatorMatcher,
     metrics: Arc<Metrics>,
 }
 
 /// A call's slots: those held until the response headers, and the one held until the last byte.
-type Entered = ((Place<Network>, Option<Place<u64>>), Place<Network>);
+type CallSlots = (
+    (Slot<ClientNetwork>, Option<Slot<u64>>),
+    Slot<ClientNetwork>,
+);
 
 impl Admit {
     pub fn new(limits: &EdgeLimits, edge: &Edge) -> Self {
-        let running = Bounds::shared(limits.inflight_requests_max);
+        let running = SlotLimits::with_total(limits.inflight_requests_max);
         Self {
-            running: Places::new(running),
-            running_of_token: Places::new(running),
-            open: Places::new(Bounds::shared(limits.open_calls_max)),
+            running: FairLimiter::new(running),
+            running_by_token: FairLimiter::new(running),
+            open: FairLimiter::new(SlotLimits::with_total(limits.open_calls_max)),
             bodies: edge.bodies.clone(),
-            health: Places::new(Bounds::shared(HEALTH_CALLS_MAX)),
+            health: FairLimiter::new(SlotLimits::with_total(HEALTH_CALLS_MAX)),
             hasher: RandomState::new(),
             operators: edge.operators.clone(),
             metrics: edge.metrics.clone(),
         }
     }
 
-    fn enter(&self, request: &Request<Body>, from: Network) -> Result<Entered, Full> {
-        let claim = match client_of(request) {
+    fn acquire(
+        &self,
+        request: &Request<Body>,
+        network: ClientNetwork,
+    ) -> Result<CallSlots, AdmissionError> {
+        let class = match client_address(request) {
             // Unix socket clients have no address to tell them apart, so no per-client limit
             // applies.
-            None => Claim::Any,
-            Some(_) if is_for_operators(request) => Claim::Kept,
-            Some(_) => Claim::Common,
+            None => SlotClass::Unrestricted,
+            Some(_) if is_seal_request(request) => SlotClass::Reserved,
+            Some(_) => SlotClass::Common,
         };
-        match self.enter_by(request, from, claim) {
+        match self.acquire_as(request, network, class) {
             // Check for an operator only after a rejection, because it costs a token lookup.
-            Err(_) if self.operators.sent(request) => self.enter_by(request, from, Claim::Any),
-            entered => entered,
+            Err(_) if self.operators.is_operator(request) => {
+                self.acquire_as(request, network, SlotClass::Unrestricted)
+            }
+            slots => slots,
         }
     }
 
-    fn enter_by(
+    fn acquire_as(
         &self,
         request: &Request<Body>,
-        from: Network,
-        claim: Claim,
-    ) -> Result<Entered, Full> {
+        network: ClientNetwork,
+        class: SlotClass,
+    ) -> Result<CallSlots, AdmissionError> {
         let connection = request.extensions().get::<ConnInfo>();
         // A client that does not read its responses loses its connection when others need the slot.
         let open = match connection.map(ConnInfo::holder) {
-            Some(holder) => self
-                .open
-                .take_preemptible(from, claim, holder as Arc<dyn Preemptible>),
-            None => self.open.take(from, claim),
+            Some(holder) => {
+                self.open
+                    .acquire_preemptible(network, class, holder as Arc<dyn Preemptible>)
+            }
+            None => self.open.acquire(network, class),
         }?;
-        let running = self.running.take(from, claim)?;
-        let token = token_of(request.headers()).map(|token| self.hasher.hash_one(token));
-        let of_token = token.map(|token| self.running_of_token.take(token, claim));
-        Ok(((running, of_token.transpose()?), open))
+        let running = self.running.acquire(network, class)?;
+        let token = raw_token(request.headers()).map(|token| self.hasher.hash_one(token));
+        let token_slot = token.map(|token| self.running_by_token.acquire(token, class));
+        Ok(((running, token_slot.transpose()?), open))
     }
 }
 
 /// Returns the raw value of the request's token header.
-fn token_of(headers: &HeaderMap) -> Option<&[u8]> {
+fn raw_token(headers: &HeaderMap) -> Option<&[u8]> {
     let token = headers.get("x-vault-token");
     let token = token.or_else(|| headers.get(http::header::AUTHORIZATION));
     token.map(http::HeaderValue::as_bytes)
 }
 
-impl Step for Admit {
+impl Middleware for Admit {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
-        let from = Network::of(client_of(&request).map(|client| client.ip()));
+        let network =
+            ClientNetwork::from_address(client_address(&request).map(|client| client.ip()));
         if is_health(&request) {
-            return match self.health.take(from, Claim::Common) {
-                Ok(_asking) => next.take(request).await,
-                Err(full) => self.shed(full.into()),
+            return match self.health.acquire(network, SlotClass::Common) {
+                Ok(_slot) => next.handle(request).await,
+                Err(error) => self.shed(error.into()),
             };
         }
         // `running` is released with the response headers, and `open` with the last byte. A stream
         // that waits for events therefore holds only `open`.
-        let (running, open) = match self.enter(&request, from) {
-            Ok(entered) => entered,
-            Err(full) => return self.shed(full.into()),
+        let (running, open) = match self.acquire(&request, network) {
+            Ok(slots) => slots,
+            Err(error) => return self.shed(error.into()),
         };
-        let protocol = Protocol::of(&request);
-        let budget = self.bodies.responses(from, self.metrics.clone());
+        let protocol = Protocol::from_request(&request);
+        let budget = self.bodies.responses(network, self.metrics.clone());
         request.extensions_mut().insert(budget.clone());
-        let response = next.take(request).await;
+        let response = next.handle(request).await;
         drop(running);
         if http_body::Body::is_end_stream(response.body()) {
             return response;
@@ -154,16 +167,16 @@ impl Step for Admit {
 }
 
 impl Admit {
-    fn shed(&self, why: Shed) -> Response<Body> {
-        self.metrics.shed(why);
-        let message = match why {
-            Shed::Share => {
+    fn shed(&self, reason: ShedReason) -> Response<Body> {
+        self.metrics.shed(reason);
+        let message = match reason {
+            ShedReason::Share => {
                 "this client has reached its share of the node's in-flight requests; wait \
                  for pending responses, or try another node"
             }
             _ => "the node is at its limit of requests; retry later, or try another node",
         };
-        refusal(Code::ResourceExhausted, "OVERLOADED", message, Applied::No).into_http()
+        error_status(Code::ResourceExhausted, "OVERLOADED", message, Applied::No).into_http()
     }
 }
 
@@ -172,8 +185,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_questions_about_health_are_kept_apart() {
-        let asks = |verb: &str, path: &str, kind: Option<&str>| {
+    fn only_health_checks_use_the_health_limit() {
+        let is_health_check = |verb: &str, path: &str, kind: Option<&str>| {
             let mut request = Request::builder().method(verb).uri(path);
             if let Some(kind) = kind {
                 request = request.header("content-type", kind);
@@ -181,17 +194,37 @@ mod tests {
             is_health(&request.body(Body::empty()).unwrap())
         };
         let grpc = Some("application/grpc");
-        assert!(asks("POST", "/grpc.health.v1.Health/Check", grpc));
-        assert!(asks("POST", "/grpc.health.v1.Health/Watch", grpc));
-        assert!(asks("GET", "/v1/sys/health", None));
-        assert!(asks("HEAD", "/v1/sys/health?standbyok=true", None));
+        assert!(is_health_check(
+            "POST",
+            "/grpc.health.v1.Health/Check",
+            grpc
+        ));
+        assert!(is_health_check(
+            "POST",
+            "/grpc.health.v1.Health/Watch",
+            grpc
+        ));
+        assert!(is_health_check("GET", "/v1/sys/health", None));
+        assert!(is_health_check(
+            "HEAD",
+            "/v1/sys/health?standbyok=true",
+            None
+        ));
         // Anything that reads a body or reaches the pipeline is an ordinary request.
         for verb in ["POST", "PUT", "PATCH", "DELETE", "LIST"] {
-            assert!(!asks(verb, "/v1/sys/health", None), "{verb}");
+            assert!(!is_health_check(verb, "/v1/sys/health", None), "{verb}");
         }
-        assert!(!asks("POST", "/grpc.health.v1.Health/Other", grpc));
-        assert!(!asks("POST", "/grpc.health.v1.Health/Check", None));
-        assert!(!asks("GET", "/v1/sys/health", grpc));
-        assert!(!asks("GET", "/v1/sys/health/", None));
+        assert!(!is_health_check(
+            "POST",
+            "/grpc.health.v1.Health/Other",
+            grpc
+        ));
+        assert!(!is_health_check(
+            "POST",
+            "/grpc.health.v1.Health/Check",
+            None
+        ));
+        assert!(!is_health_check("GET", "/v1/sys/health", grpc));
+        assert!(!is_health_check("GET", "/v1/sys/health/", None));
     }
 }

@@ -12,19 +12,19 @@ use flate2::bufread::MultiGzDecoder;
 use http::{HeaderValue, Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use tenure_places::Network;
+use tenure_admission::ClientNetwork;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::super::Edge;
 use super::super::methods::Methods;
-use super::super::protocol::{Protocol, brings_file};
-use super::super::refusal::{Applied, refusal};
-use super::bodies::{BodyBudget, Share};
-use super::message::{PREFIX_BYTES, applied, no_room, too_large};
-use super::origin::client_of;
+use super::super::protocol::{Protocol, is_upload};
+use super::super::status::{Applied, error_status};
+use super::bodies::{BodyBudget, BodyCharge};
+use super::client_address::client_address;
+use super::message::{PREFIX_BYTES, applied, budget_exhausted, too_large};
 use super::read_ahead::read_ahead;
-use super::{Next, Step};
+use super::{Middleware, Next};
 use crate::limits::EdgeLimits;
 use crate::telemetry::Metrics;
 
@@ -50,10 +50,10 @@ impl AssembleMessages {
     }
 }
 
-impl Step for AssembleMessages {
+impl Middleware for AssembleMessages {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
-        if Protocol::of(&request) == Protocol::Http {
-            return next.take(request).await;
+        if Protocol::from_request(&request) == Protocol::Http {
+            return next.handle(request).await;
         }
         let encoding = request.headers_mut().remove("grpc-encoding");
         let gzip = match encoding.as_ref().map(HeaderValue::as_bytes) {
@@ -61,19 +61,20 @@ impl Step for AssembleMessages {
             Some(b"gzip") => true,
             Some(_) => return unsupported_encoding(),
         };
-        let is_stream = self.methods.takes_stream(request.uri().path());
+        let is_stream = self.methods.is_client_streaming(request.uri().path());
         if !gzip && !is_stream {
-            return next.take(request).await;
+            return next.handle(request).await;
         }
-        let client = Network::of(client_of(&request).map(|client| client.ip()));
+        let client =
+            ClientNetwork::from_address(client_address(&request).map(|client| client.ip()));
         // A restore needs backpressure, and only one runs at a time.
-        if is_stream && !brings_file(&request) {
-            let share = self.bodies.share(client);
+        if is_stream && !is_upload(&request) {
+            let share = self.bodies.new_charge(client);
             request = request.map(|body| read_ahead(body, share, self.metrics.clone()));
         }
         // A unary message outlives its body, so this clone keeps it charged until the response.
-        let share = request.extensions_mut().remove::<Share>();
-        let share = share.unwrap_or_else(|| self.bodies.share(client));
+        let share = request.extensions_mut().remove::<BodyCharge>();
+        let share = share.unwrap_or_else(|| self.bodies.new_charge(client));
         let request = request.map(|body| {
             let reader = MessageReader {
                 body,
@@ -92,7 +93,7 @@ impl Step for AssembleMessages {
             // The gRPC library polls a body again after its end.
             Body::new(StreamBody::new(futures_util::StreamExt::fuse(frames)))
         });
-        let response = next.take(request).await;
+        let response = next.handle(request).await;
         drop(share);
         response
     }
@@ -100,7 +101,7 @@ impl Step for AssembleMessages {
 
 fn unsupported_encoding() -> Response<Body> {
     let message = "unsupported grpc-encoding; use gzip or identity";
-    let status = refusal(Code::Unimplemented, "UNKNOWN_METHOD", message, Applied::No);
+    let status = error_status(Code::Unimplemented, "UNKNOWN_METHOD", message, Applied::No);
     let mut response = status.into_http();
     let accepted = HeaderValue::from_static("gzip,identity");
     response
@@ -118,7 +119,7 @@ struct MessageReader {
     is_stream: bool,
     message_bytes_max: usize,
     delivered: u64,
-    share: Share,
+    share: BodyCharge,
     metrics: Arc<Metrics>,
 }
 
@@ -205,15 +206,15 @@ impl MessageReader {
     }
 
     fn charge(&self, bytes: usize) -> Result<(), Status> {
-        match self.share.hold(bytes) {
+        match self.share.set_bytes(bytes) {
             true => Ok(()),
-            false => Err(no_room(&self.metrics, applied(self.delivered))),
+            false => Err(budget_exhausted(&self.metrics, applied(self.delivered))),
         }
     }
 
     fn malformed(&self, message: &str) -> Status {
         let applied = applied(self.delivered * u64::from(self.is_stream));
-        refusal(Code::InvalidArgument, "MALFORMED_MESSAGE", message, applied)
+        error_status(Code::InvalidArgument, "MALFORMED_MESSAGE", message, applied)
     }
 }
 
@@ -252,7 +253,7 @@ mod tests {
             is_stream: true,
             message_bytes_max: MAX,
             delivered: 0,
-            share: budget.share(Network::default()),
+            share: budget.new_charge(ClientNetwork::default()),
             metrics: Arc::default(),
         }
     }

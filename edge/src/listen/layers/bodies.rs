@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tenure_places::{Bounds, Network, Place, Places};
+use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotLimits};
 
 use super::responses::{ResponseBudget, ResponsePools};
 use crate::limits::{REQUEST_BODIES_BYTES_MAX, REQUEST_BYTES_FREE};
@@ -14,7 +14,7 @@ use crate::telemetry::Metrics;
 /// The memory budget shared by all calls. Clones share the same budget.
 #[derive(Clone, Debug)]
 pub struct BodyBudget {
-    requests: Places<Network>,
+    requests: FairLimiter<ClientNetwork>,
     responses: ResponsePools,
 }
 
@@ -28,16 +28,16 @@ impl BodyBudget {
     /// Creates a budget with `bytes` for request bodies, of which one client may use a quarter.
     pub fn new(bytes: usize) -> Self {
         Self {
-            requests: Places::new(Bounds {
-                kept: 0,
-                ..Bounds::shared(bytes)
+            requests: FairLimiter::new(SlotLimits {
+                reserved: 0,
+                ..SlotLimits::with_total(bytes)
             }),
             responses: ResponsePools::default(),
         }
     }
 
     /// Returns the budget for responses to `client`. Rejections are counted in `metrics`.
-    pub fn responses(&self, client: Network, metrics: Arc<Metrics>) -> ResponseBudget {
+    pub fn responses(&self, client: ClientNetwork, metrics: Arc<Metrics>) -> ResponseBudget {
         ResponseBudget {
             pools: self.responses.clone(),
             client,
@@ -47,26 +47,26 @@ impl BodyBudget {
 
     #[cfg(test)]
     pub(super) fn request_bytes(&self) -> usize {
-        self.requests.taken()
+        self.requests.in_use()
     }
 
     /// Returns an empty charge for one call from `client`.
-    pub(super) fn share(&self, client: Network) -> Share {
-        Share(Arc::new(Mutex::new(self.requests.none(client))))
+    pub(super) fn new_charge(&self, client: ClientNetwork) -> BodyCharge {
+        BodyCharge(Arc::new(Mutex::new(self.requests.empty_slot(client))))
     }
 }
 
 /// One call's charge against the budget. It is released when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub(super) struct Share(Arc<Mutex<Place<Network>>>);
+pub(super) struct BodyCharge(Arc<Mutex<Slot<ClientNetwork>>>);
 
-impl Share {
+impl BodyCharge {
     /// Sets the charge for a message of which `bytes` have arrived. Returns false if the budget is
     /// exceeded.
-    pub fn hold(&self, bytes: usize) -> bool {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn set_bytes(&self, bytes: usize) -> bool {
+        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // This can shrink the charge: a stream's previous message has already been consumed.
-        held.resize(bytes.saturating_sub(REQUEST_BYTES_FREE))
+        slot.resize(bytes.saturating_sub(REQUEST_BYTES_FREE))
     }
 }
 
@@ -75,27 +75,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_grows_shrinks_and_is_given_back() {
+    fn charge_grows_shrinks_and_is_released() {
         let budget = BodyBudget::new(400);
-        let client = |n: u8| Network::of(Some([10, 0, 0, n].into()));
-        let (one, same) = (budget.share(client(1)), budget.share(client(1)));
-        assert!(one.hold(REQUEST_BYTES_FREE) && one.hold(REQUEST_BYTES_FREE + 60));
-        assert!(same.hold(REQUEST_BYTES_FREE + 40) && !same.hold(REQUEST_BYTES_FREE + 41));
+        let client = |n: u8| ClientNetwork::from_address(Some([10, 0, 0, n].into()));
+        let (one, same) = (budget.new_charge(client(1)), budget.new_charge(client(1)));
+        assert!(one.set_bytes(REQUEST_BYTES_FREE) && one.set_bytes(REQUEST_BYTES_FREE + 60));
+        assert!(
+            same.set_bytes(REQUEST_BYTES_FREE + 40) && !same.set_bytes(REQUEST_BYTES_FREE + 41)
+        );
         // Each other client has its own quarter.
-        let others: Vec<_> = (2..5).map(|n| budget.share(client(n))).collect();
+        let others: Vec<_> = (2..5).map(|n| budget.new_charge(client(n))).collect();
         assert!(
             others
                 .iter()
-                .all(|other| other.hold(REQUEST_BYTES_FREE + 100))
+                .all(|other| other.set_bytes(REQUEST_BYTES_FREE + 100))
         );
-        assert!(!budget.share(client(5)).hold(REQUEST_BYTES_FREE + 1));
-        assert!(one.hold(REQUEST_BYTES_FREE + 10));
-        assert!(same.hold(REQUEST_BYTES_FREE + 90));
+        assert!(
+            !budget
+                .new_charge(client(5))
+                .set_bytes(REQUEST_BYTES_FREE + 1)
+        );
+        assert!(one.set_bytes(REQUEST_BYTES_FREE + 10));
+        assert!(same.set_bytes(REQUEST_BYTES_FREE + 90));
         let clone = same.clone();
         drop(same);
-        assert!(!one.hold(REQUEST_BYTES_FREE + 11));
+        assert!(!one.set_bytes(REQUEST_BYTES_FREE + 11));
         drop(clone);
-        assert!(one.hold(REQUEST_BYTES_FREE + 100));
+        assert!(one.set_bytes(REQUEST_BYTES_FREE + 100));
         drop((one, others));
         assert_eq!(budget.request_bytes(), 0);
     }

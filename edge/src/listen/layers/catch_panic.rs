@@ -9,20 +9,20 @@ use http::{Request, Response};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::super::refusal::{Applied, refusal};
-use super::{Next, Step};
+use super::super::status::{Applied, error_status};
+use super::{Middleware, Next};
 
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct CatchPanic;
 
-impl Step for CatchPanic {
+impl Middleware for CatchPanic {
     async fn run<N: Next>(&self, request: Request<Body>, next: &N) -> Response<Body> {
         // Continuing is safe: handlers share only state that locks and transactions protect.
-        match AssertUnwindSafe(next.take(request)).catch_unwind().await {
-            Ok(response) => explained(response),
+        match AssertUnwindSafe(next.handle(request)).catch_unwind().await {
+            Ok(response) => with_error_details(response),
             Err(_) => {
                 let message = "the call failed with an internal error";
-                refusal(Code::Internal, "INTERNAL", message, Applied::Maybe).into_http()
+                error_status(Code::Internal, "INTERNAL", message, Applied::Maybe).into_http()
             }
         }
     }
@@ -31,7 +31,7 @@ impl Step for CatchPanic {
 /// Adds error details to a status that has none. Such a status comes from the gRPC library before
 /// any handler ran, so nothing was applied. An undecodable message is reported as the caller's
 /// error.
-fn explained(response: Response<Body>) -> Response<Body> {
+fn with_error_details(response: Response<Body>) -> Response<Body> {
     if response.headers().contains_key("grpc-status-details-bin") {
         return response;
     }
@@ -45,5 +45,5 @@ fn explained(response: Response<Body>) -> Response<Body> {
         Code::Unimplemented => (Code::Unimplemented, "UNKNOWN_METHOD"),
         code => (code, "REFUSED"),
     };
-    refusal(code, reason, status.message(), Applied::No).into_http()
+    error_status(code, reason, status.message(), Applied::No).into_http()
 }

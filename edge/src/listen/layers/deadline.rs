@@ -13,9 +13,9 @@ use tokio::time::{Instant, Sleep};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::super::protocol::brings_file;
-use super::super::refusal::{Applied, refusal};
-use super::{Next, Step};
+use super::super::protocol::is_upload;
+use super::super::status::{Applied, error_status};
+use super::{Middleware, Next};
 use crate::limits::{EdgeLimits, RESTORE_MS_MAX};
 
 const TIMEOUT_HEADER: &str = "grpc-timeout";
@@ -37,41 +37,42 @@ impl EnforceDeadline {
     }
 }
 
-impl Step for EnforceDeadline {
+impl Middleware for EnforceDeadline {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
-        let asked = match request.headers().get(TIMEOUT_HEADER).map(parse_timeout) {
+        let requested = match request.headers().get(TIMEOUT_HEADER).map(parse_timeout) {
             None => None,
             Some(Some(timeout)) => Some(timeout),
             Some(None) => {
                 let message =
                     "grpc-timeout must be 1 to 8 digits followed by one of H, M, S, m, u or n";
-                return refusal(Code::InvalidArgument, "BAD_TIMEOUT", message, Applied::No)
+                return error_status(Code::InvalidArgument, "BAD_TIMEOUT", message, Applied::No)
                     .into_http();
             }
         };
         let now = Instant::now();
-        if asked == Some(Duration::ZERO) {
+        if requested == Some(Duration::ZERO) {
             return expired(Applied::No).into_http();
         }
-        let longest = match brings_file(&request) {
+        let limit = match is_upload(&request) {
             true => Duration::from_millis(RESTORE_MS_MAX),
             false => self.duration_max,
         };
-        let head_by = now + asked.unwrap_or(Duration::MAX).min(longest);
-        request.extensions_mut().insert(Deadline(head_by));
-        let Ok(response) = tokio::time::timeout_at(head_by, next.take(request)).await else {
+        let head_deadline = now + requested.unwrap_or(Duration::MAX).min(limit);
+        request.extensions_mut().insert(Deadline(head_deadline));
+        let Ok(response) = tokio::time::timeout_at(head_deadline, next.handle(request)).await
+        else {
             // The handler had started, so the call may have taken effect.
             return expired(Applied::Maybe).into_http();
         };
-        match asked {
-            Some(asked) if !http_body::Body::is_end_stream(response.body()) => {
+        match requested {
+            Some(requested) if !http_body::Body::is_end_stream(response.body()) => {
                 // Cap the timer at about a year; a longer one serves no purpose.
-                let by = now + asked.min(Duration::from_secs(366 * 24 * 3600));
+                let deadline = now + requested.min(Duration::from_secs(366 * 24 * 3600));
                 response.map(|inner| {
-                    Body::new(Expiring {
+                    Body::new(DeadlineBody {
                         inner,
-                        by: Box::pin(tokio::time::sleep_until(by)),
-                        over: false,
+                        timer: Box::pin(tokio::time::sleep_until(deadline)),
+                        is_expired: false,
                     })
                 })
             }
@@ -82,7 +83,7 @@ impl Step for EnforceDeadline {
 
 fn expired(applied: Applied) -> Status {
     let message = "the deadline passed before the call completed";
-    refusal(
+    error_status(
         Code::DeadlineExceeded,
         "DEADLINE_EXCEEDED",
         message,
@@ -110,13 +111,13 @@ fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
 }
 
 /// A response body that ends with DEADLINE_EXCEEDED when its timer fires.
-struct Expiring {
+struct DeadlineBody {
     inner: Body,
-    by: Pin<Box<Sleep>>,
-    over: bool,
+    timer: Pin<Box<Sleep>>,
+    is_expired: bool,
 }
 
-impl http_body::Body for Expiring {
+impl http_body::Body for DeadlineBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -124,14 +125,14 @@ impl http_body::Body for Expiring {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if self.over {
+        if self.is_expired {
             return Poll::Ready(None);
         }
         if let Poll::Ready(frame) = Pin::new(&mut self.inner).poll_frame(cx) {
             return Poll::Ready(frame);
         }
-        ready!(self.by.as_mut().poll(cx));
-        self.over = true;
+        ready!(self.timer.as_mut().poll(cx));
+        self.is_expired = true;
         let mut trailers = HeaderMap::new();
         match expired(Applied::Maybe).add_header(&mut trailers) {
             Ok(()) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
@@ -140,7 +141,7 @@ impl http_body::Body for Expiring {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.over || self.inner.is_end_stream()
+        self.is_expired || self.inner.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_are_read_as_grpc_writes_them() {
+    fn parses_grpc_timeouts() {
         let read = |text: &str| parse_timeout(&HeaderValue::from_bytes(text.as_bytes()).unwrap());
         assert_eq!(read("1S"), Some(Duration::from_secs(1)));
         assert_eq!(read("250m"), Some(Duration::from_millis(250)));

@@ -9,19 +9,19 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::{Request, Response, header::EXPECT};
 use http_body::{Frame, SizeHint};
-use tenure_places::Network;
+use tenure_admission::ClientNetwork;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::super::Edge;
 use super::super::methods::Methods;
-use super::super::protocol::{Protocol, brings_file};
-use super::super::refusal::{Applied, refusal};
-use super::bodies::{BodyBudget, Share};
-use super::origin::client_of;
-use super::{Next, Step};
+use super::super::protocol::{Protocol, is_upload};
+use super::super::status::{Applied, error_status};
+use super::bodies::{BodyBudget, BodyCharge};
+use super::client_address::client_address;
+use super::{Middleware, Next};
 use crate::limits::{EdgeLimits, HTTP_DRAIN_BYTES_MAX};
-use crate::telemetry::{Metrics, Shed};
+use crate::telemetry::{Metrics, ShedReason};
 
 /// The length of a gRPC message's prefix: one flag byte and a four-byte length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -45,30 +45,30 @@ impl LimitMessages {
     }
 }
 
-impl Step for LimitMessages {
+impl Middleware for LimitMessages {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
-        if Protocol::of(&request) == Protocol::Http && brings_file(&request) {
+        if Protocol::from_request(&request) == Protocol::Http && is_upload(&request) {
             // Uploads are streamed, never buffered.
-            return next.take(request).await;
+            return next.handle(request).await;
         }
-        if Protocol::of(&request) == Protocol::Http {
-            return self.whole(request, next).await;
+        if Protocol::from_request(&request) == Protocol::Http {
+            return self.limit_http(request, next).await;
         }
-        if self.methods.takes_stream(request.uri().path()) {
-            return next.take(request).await;
+        if self.methods.is_client_streaming(request.uri().path()) {
+            return next.handle(request).await;
         }
         // The decoded message outlives its body, so the charge is held until the response headers.
         let share = self.share(&request);
         // Decompression reuses this charge, so that a message is not counted twice.
         request.extensions_mut().insert(share.clone());
-        let limited = |inner| Limited {
+        let limited = |inner| LimitedGrpcBody {
             inner,
             size: UnarySize::new(self.message_bytes_max),
             share: share.clone(),
             metrics: self.metrics.clone(),
         };
         let response = next
-            .take(request.map(|inner| Body::new(limited(inner))))
+            .handle(request.map(|inner| Body::new(limited(inner))))
             .await;
         drop(share);
         response
@@ -76,22 +76,24 @@ impl Step for LimitMessages {
 }
 
 impl LimitMessages {
-    fn share<T>(&self, request: &Request<T>) -> Share {
-        let client = client_of(request).map(|client| client.ip());
-        self.bodies.share(Network::of(client))
+    fn share<T>(&self, request: &Request<T>) -> BodyCharge {
+        let client = client_address(request).map(|client| client.ip());
+        self.bodies.new_charge(ClientNetwork::from_address(client))
     }
 
     /// Applies the limits to an HTTP request, whose whole body is one message.
-    async fn whole<N: Next>(&self, request: Request<Body>, next: &N) -> Response<Body> {
+    async fn limit_http<N: Next>(&self, request: Request<Body>, next: &N) -> Response<Body> {
         let max = self.message_bytes_max;
         let announced = http_body::Body::size_hint(request.body()).lower();
-        let waits = request.headers().contains_key(EXPECT);
+        let expects_continue = request.headers().contains_key(EXPECT);
         let announced = usize::try_from(announced).unwrap_or(usize::MAX);
-        if announced > max.saturating_add(HTTP_DRAIN_BYTES_MAX) || (announced > max && waits) {
+        if announced > max.saturating_add(HTTP_DRAIN_BYTES_MAX)
+            || (announced > max && expects_continue)
+        {
             return too_large(max, Applied::No).into_http();
         }
         let share = self.share(&request);
-        let whole = |inner| Whole {
+        let limited = |inner| LimitedHttpBody {
             inner,
             read: 0,
             max,
@@ -99,7 +101,7 @@ impl LimitMessages {
             metrics: self.metrics.clone(),
         };
         let response = next
-            .take(request.map(|inner| Body::new(whole(inner))))
+            .handle(request.map(|inner| Body::new(limited(inner))))
             .await;
         drop(share);
         response
@@ -140,7 +142,7 @@ impl UnarySize {
 
 pub(super) fn too_large(max: usize, applied: Applied) -> Status {
     let message = format!("a message is larger than {max} bytes");
-    refusal(
+    error_status(
         Code::ResourceExhausted,
         "MESSAGE_TOO_LARGE",
         &message,
@@ -148,10 +150,10 @@ pub(super) fn too_large(max: usize, applied: Applied) -> Status {
     )
 }
 
-pub(super) fn no_room(metrics: &Metrics, applied: Applied) -> Status {
-    metrics.shed(Shed::Bytes);
+pub(super) fn budget_exhausted(metrics: &Metrics, applied: Applied) -> Status {
+    metrics.shed(ShedReason::Bytes);
     let message = "the node is at its limit of request bytes; retry later, or try another node";
-    refusal(Code::ResourceExhausted, "OVERLOADED", message, applied)
+    error_status(Code::ResourceExhausted, "OVERLOADED", message, applied)
 }
 
 /// Returns whether a stream may have had an effect, given how many `earlier` messages were
@@ -164,15 +166,15 @@ pub(super) fn applied(earlier: u64) -> Applied {
 }
 
 /// A size-limited HTTP request body, whose length may be unknown until it ends.
-struct Whole {
+struct LimitedHttpBody {
     inner: Body,
     read: usize,
     max: usize,
-    share: Share,
+    share: BodyCharge,
     metrics: Arc<Metrics>,
 }
 
-impl http_body::Body for Whole {
+impl http_body::Body for LimitedHttpBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -187,17 +189,17 @@ impl http_body::Body for Whole {
                 _ => 0,
             };
             self.read = self.read.saturating_add(length);
-            let over = self.read.saturating_sub(self.max);
+            let excess = self.read.saturating_sub(self.max);
             if matches!(frame, Some(Err(_))) {
                 return Poll::Ready(frame);
             }
-            if over == 0 {
-                if !self.share.hold(self.read) {
-                    return Poll::Ready(Some(Err(no_room(&self.metrics, Applied::No))));
+            if excess == 0 {
+                if !self.share.set_bytes(self.read) {
+                    return Poll::Ready(Some(Err(budget_exhausted(&self.metrics, Applied::No))));
                 }
                 return Poll::Ready(frame);
             }
-            if frame.is_none() || over > HTTP_DRAIN_BYTES_MAX {
+            if frame.is_none() || excess > HTTP_DRAIN_BYTES_MAX {
                 return Poll::Ready(Some(Err(too_large(self.max, Applied::No))));
             }
             // The body is oversized: discard the frame and keep draining.
@@ -214,24 +216,24 @@ impl http_body::Body for Whole {
     }
 }
 
-struct Limited {
+struct LimitedGrpcBody {
     inner: Body,
     size: UnarySize,
-    share: Share,
+    share: BodyCharge,
     metrics: Arc<Metrics>,
 }
 
-impl Limited {
-    fn look_at(&mut self, data: &[u8]) -> Result<(), Status> {
+impl LimitedGrpcBody {
+    fn account(&mut self, data: &[u8]) -> Result<(), Status> {
         self.size.add(data)?;
-        match self.share.hold(self.size.received) {
+        match self.share.set_bytes(self.size.received) {
             true => Ok(()),
-            false => Err(no_room(&self.metrics, Applied::No)),
+            false => Err(budget_exhausted(&self.metrics, Applied::No)),
         }
     }
 }
 
-impl http_body::Body for Limited {
+impl http_body::Body for LimitedGrpcBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -242,7 +244,7 @@ impl http_body::Body for Limited {
         let polled = Pin::new(&mut self.inner).poll_frame(cx);
         if let Poll::Ready(Some(Ok(frame))) = &polled
             && let Some(data) = frame.data_ref()
-            && let Err(status) = self.look_at(data)
+            && let Err(status) = self.account(data)
         {
             return Poll::Ready(Some(Err(status)));
         }
@@ -288,34 +290,34 @@ mod tests {
 
     /// Reads an unsized body of `pieces` frames of `length` bytes with a limit of 100. Also returns
     /// how many frames were consumed.
-    async fn read_whole(pieces: usize, length: usize) -> (Result<usize, Status>, usize) {
+    async fn read_http_body(pieces: usize, length: usize) -> (Result<usize, Status>, usize) {
         use http_body_util::{BodyExt, StreamBody};
-        let given = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
-        let count = given.clone();
+        let consumed = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
+        let count = consumed.clone();
         let frames = (0..pieces).map(move |_| {
             count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             Ok::<_, Status>(Frame::data(Bytes::from(vec![7; length])))
         });
-        let whole = Whole {
+        let body = LimitedHttpBody {
             inner: Body::new(StreamBody::new(tokio_stream::iter(frames))),
             read: 0,
             max: 100,
-            share: BodyBudget::default().share(Network::default()),
+            share: BodyBudget::default().new_charge(ClientNetwork::default()),
             metrics: Arc::default(),
         };
-        let read = whole.collect().await.map(|all| all.to_bytes().len());
-        (read, given.load(std::sync::atomic::Ordering::Relaxed))
+        let read = body.collect().await.map(|all| all.to_bytes().len());
+        (read, consumed.load(std::sync::atomic::Ordering::Relaxed))
     }
 
     #[tokio::test]
-    async fn an_http_body_of_unknown_length_is_bounded_and_thrown_away_in_bounds() {
-        assert_eq!(read_whole(10, 10).await.0.unwrap(), 100);
-        assert_eq!(read_whole(0, 0).await.0.unwrap(), 0);
-        let (read, given) = read_whole(11, 10).await;
+    async fn unsized_http_body_is_limited_and_draining_is_bounded() {
+        assert_eq!(read_http_body(10, 10).await.0.unwrap(), 100);
+        assert_eq!(read_http_body(0, 0).await.0.unwrap(), 0);
+        let (read, consumed) = read_http_body(11, 10).await;
         assert_eq!(read.unwrap_err().code(), Code::ResourceExhausted);
-        assert_eq!(given, 11, "the whole body should be drained");
-        let (read, given) = read_whole(100, 1 << 20).await;
+        assert_eq!(consumed, 11, "the whole body should be drained");
+        let (read, consumed) = read_http_body(100, 1 << 20).await;
         assert_eq!(read.unwrap_err().code(), Code::ResourceExhausted);
-        assert!(given < 40, "{given} frames were read");
+        assert!(consumed < 40, "{consumed} frames were read");
     }
 }

@@ -5,15 +5,15 @@ mod admit;
 mod assemble;
 mod bodies;
 mod catch_panic;
+mod client_address;
 mod deadline;
+mod http_errors;
 mod message;
 mod observe;
-mod origin;
 mod read_ahead;
 mod receive;
 mod responses;
 mod scrub;
-mod speak;
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -28,27 +28,27 @@ pub(super) use admit::Admit;
 pub(super) use assemble::AssembleMessages;
 pub use bodies::BodyBudget;
 pub(super) use catch_panic::CatchPanic;
+pub(super) use client_address::ResolveClient;
 pub use deadline::Deadline;
 pub(super) use deadline::EnforceDeadline;
+pub(super) use http_errors::HttpErrors;
 pub(super) use message::LimitMessages;
 pub(super) use observe::Observe;
 pub use observe::RequestId;
-pub(super) use origin::Origin;
-pub(super) use receive::Receive;
+pub(super) use receive::ReceiveBody;
 pub use responses::{Reservation, ResponseBudget};
-pub(super) use scrub::Scrub;
-pub(super) use speak::Speak;
+pub(super) use scrub::ScrubHeaders;
 
 use super::BoxedService;
 
 /// The remainder of the stack: a layer with everything below it, or the innermost service.
 pub(super) trait Next: Send + Sync + 'static {
     /// Handles a request and returns its response.
-    fn take(&self, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send;
+    fn handle(&self, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send;
 }
 
 /// A middleware layer, written as one async function.
-pub(super) trait Step: Send + Sync + 'static {
+pub(super) trait Middleware: Send + Sync + 'static {
     /// Handles a request, either by passing it to `next` or by responding directly.
     fn run<N: Next>(
         &self,
@@ -59,14 +59,14 @@ pub(super) trait Step: Send + Sync + 'static {
 
 /// Adapts a [`Middleware`] to a tower layer.
 #[derive(Clone, Debug)]
-pub(super) struct StepLayer<M>(pub M);
+pub(super) struct MiddlewareLayer<M>(pub M);
 
-impl<M: Clone, N> Layer<N> for StepLayer<M> {
-    type Service = Stepped<M, N>;
+impl<M: Clone, N> Layer<N> for MiddlewareLayer<M> {
+    type Service = Layered<M, N>;
 
     fn layer(&self, inner: N) -> Self::Service {
-        Stepped {
-            step: self.0.clone(),
+        Layered {
+            middleware: self.0.clone(),
             inner,
         }
     }
@@ -74,23 +74,23 @@ impl<M: Clone, N> Layer<N> for StepLayer<M> {
 
 /// A middleware and the rest of the stack below it.
 #[derive(Debug)]
-pub(super) struct Stepped<M, N> {
-    step: M,
+pub(super) struct Layered<M, N> {
+    middleware: M,
     inner: N,
 }
 
-impl<M: Step, N: Next> Next for Stepped<M, N> {
-    fn take(&self, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send {
-        self.step.run(request, &self.inner)
+impl<M: Middleware, N: Next> Next for Layered<M, N> {
+    fn handle(&self, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send {
+        self.middleware.run(request, &self.inner)
     }
 }
 
 /// The innermost service.
 #[derive(Debug)]
-pub(super) struct Bottom(pub BoxedService);
+pub(super) struct Innermost(pub BoxedService);
 
-impl Next for Bottom {
-    async fn take(&self, request: Request<Body>) -> Response<Body> {
+impl Next for Innermost {
+    async fn handle(&self, request: Request<Body>) -> Response<Body> {
         match self.0.clone().oneshot(request).await {
             Ok(response) => response,
             Err(never) => match never {},
@@ -121,6 +121,6 @@ impl<N: Next> Service<Request<Body>> for Stack<N> {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let stack = Arc::clone(&self.0);
-        Box::pin(async move { Ok(stack.take(request).await) })
+        Box::pin(async move { Ok(stack.handle(request).await) })
     }
 }

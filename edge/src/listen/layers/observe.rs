@@ -19,7 +19,7 @@ use tracing::{Instrument, Span};
 use super::super::Edge;
 use super::super::conn::ConnInfo;
 use super::super::methods::Methods;
-use super::{Next, Step};
+use super::{Middleware, Next};
 use crate::telemetry::{InflightGuard, MethodName, Metrics};
 
 /// The response header that carries the request ID.
@@ -83,10 +83,10 @@ impl Observe {
     }
 }
 
-impl Step for Observe {
+impl Middleware for Observe {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
         let id = RequestId::next();
-        let method = self.methods.name_of(&request);
+        let method = self.methods.name_for_request(&request);
         let conn = request.extensions().get::<ConnInfo>();
         let span = match conn {
             // `client` is recorded later if a trusted proxy reports a different address.
@@ -102,29 +102,29 @@ impl Step for Observe {
         let open = conn.map(|conn| conn.activity.begin());
         request.extensions_mut().insert(id);
         let inflight = self.metrics.inflight();
-        let mut record = Record {
+        let mut recorder = CallRecorder {
             metrics: self.metrics.clone(),
             method,
             span: span.clone(),
             since: Instant::now(),
             done: false,
         };
-        let mut response = next.take(request).instrument(span).await;
+        let mut response = next.handle(request).instrument(span).await;
         if let Ok(value) = HeaderValue::from_str(&id.to_string()) {
             response.headers_mut().insert(ID_HEADER, value);
         }
         // The HTTP API attaches the gRPC code as an extension, because the HTTP status is less
         // precise.
-        let said = response.extensions().get::<Code>().copied();
-        let head_code = said.or_else(|| code_of(response.headers()));
+        let attached_code = response.extensions().get::<Code>().copied();
+        let head_code = attached_code.or_else(|| grpc_code(response.headers()));
         if http_body::Body::is_end_stream(response.body()) {
-            record.finish(head_code.unwrap_or(Code::Unknown));
+            recorder.finish(head_code.unwrap_or(Code::Unknown));
         }
         response.map(|inner| {
-            Body::new(Observed {
+            Body::new(ObservedBody {
                 inner,
                 head_code,
-                record,
+                recorder,
                 _inflight: inflight,
                 _open: open,
             })
@@ -132,14 +132,14 @@ impl Step for Observe {
     }
 }
 
-fn code_of(headers: &HeaderMap) -> Option<Code> {
+fn grpc_code(headers: &HeaderMap) -> Option<Code> {
     headers
         .get(STATUS_HEADER)
         .map(|value| Code::from_bytes(value.as_bytes()))
 }
 
 /// Records a call's outcome once. A call that is dropped before it finishes counts as cancelled.
-struct Record {
+struct CallRecorder {
     metrics: Arc<Metrics>,
     method: MethodName,
     span: Span,
@@ -147,7 +147,7 @@ struct Record {
     done: bool,
 }
 
-impl Record {
+impl CallRecorder {
     fn finish(&mut self, code: Code) {
         if std::mem::replace(&mut self.done, true) {
             return;
@@ -165,22 +165,22 @@ impl Record {
     }
 }
 
-impl Drop for Record {
+impl Drop for CallRecorder {
     fn drop(&mut self) {
         self.finish(Code::Cancelled);
     }
 }
 
 /// A response body that records the outcome when it ends.
-struct Observed<O> {
+struct ObservedBody<O> {
     inner: Body,
     head_code: Option<Code>,
-    record: Record,
+    recorder: CallRecorder,
     _inflight: InflightGuard,
     _open: O,
 }
 
-impl<O: Unpin> http_body::Body for Observed<O> {
+impl<O: Unpin> http_body::Body for ObservedBody<O> {
     type Data = Bytes;
     type Error = tonic::Status;
 
@@ -192,18 +192,18 @@ impl<O: Unpin> http_body::Body for Observed<O> {
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
                 let code = match frame.trailers_ref() {
-                    Some(trailers) => code_of(trailers),
+                    Some(trailers) => grpc_code(trailers),
                     // A body of known length is not polled again after its last byte.
                     None => self.head_code.filter(|_| self.inner.is_end_stream()),
                 };
                 if let Some(code) = code {
-                    self.record.finish(code);
+                    self.recorder.finish(code);
                 }
             }
-            Poll::Ready(Some(Err(status))) => self.record.finish(status.code()),
+            Poll::Ready(Some(Err(status))) => self.recorder.finish(status.code()),
             Poll::Ready(None) => {
                 let code = self.head_code.unwrap_or(Code::Unknown);
-                self.record.finish(code);
+                self.recorder.finish(code);
             }
             Poll::Pending => {}
         }

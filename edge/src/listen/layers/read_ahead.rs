@@ -12,9 +12,9 @@ use tokio::sync::{mpsc, watch};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::super::refusal::Applied;
-use super::bodies::Share;
-use super::message::no_room;
+use super::super::status::Applied;
+use super::bodies::BodyCharge;
+use super::message::budget_exhausted;
 use crate::limits::{HTTP2_STREAM_WINDOW_BYTES, STREAM_READ_AHEAD_BYTES};
 use crate::telemetry::Metrics;
 
@@ -24,7 +24,7 @@ fn cost(data: &Bytes) -> usize {
 }
 
 /// Returns a body with the same data, which a background task reads ahead and charges to `share`.
-pub(super) fn read_ahead(body: Body, share: Share, metrics: Arc<Metrics>) -> Body {
+pub(super) fn read_ahead(body: Body, share: BodyCharge, metrics: Arc<Metrics>) -> Body {
     // `backlog` bounds the queue.
     let (sender, mut queue) = mpsc::unbounded_channel();
     let backlog = watch::Sender::new(0);
@@ -49,7 +49,7 @@ async fn pump(
     mut body: Body,
     queue: &mpsc::UnboundedSender<Result<Bytes, Status>>,
     backlog: &watch::Sender<usize>,
-    share: &Share,
+    share: &BodyCharge,
     metrics: &Metrics,
 ) -> Result<(), Status> {
     let mut changes = backlog.subscribe();
@@ -57,8 +57,8 @@ async fn pump(
         let queued = *changes.borrow_and_update();
         let is_paused = queued > STREAM_READ_AHEAD_BYTES;
         let window = usize::from(is_paused) * HTTP2_STREAM_WINDOW_BYTES as usize;
-        if !share.hold(queued + window) {
-            return Err(no_room(metrics, Applied::Maybe));
+        if !share.set_bytes(queued + window) {
+            return Err(budget_exhausted(metrics, Applied::Maybe));
         }
         tokio::select! {
             () = queue.closed() => return Ok(()),
@@ -76,7 +76,7 @@ async fn pump(
 
 #[cfg(test)]
 mod tests {
-    use tenure_places::Network;
+    use tenure_admission::ClientNetwork;
     use tonic::Code;
 
     use super::super::BodyBudget;
@@ -87,7 +87,11 @@ mod tests {
     fn stream(budget: &BodyBudget) -> Body {
         let frames = (0..100).map(|n| Ok::<_, Status>(Frame::data(Bytes::from(vec![n; 16 << 10]))));
         let body = Body::new(StreamBody::new(futures_util::stream::iter(frames)));
-        read_ahead(body, budget.share(Network::default()), Arc::default())
+        read_ahead(
+            body,
+            budget.new_charge(ClientNetwork::default()),
+            Arc::default(),
+        )
     }
 
     #[tokio::test]
@@ -100,8 +104,8 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
-        let patience = std::time::Duration::from_secs(20);
-        tokio::time::timeout(patience, charged).await.unwrap();
+        let timeout = std::time::Duration::from_secs(20);
+        tokio::time::timeout(timeout, charged).await.unwrap();
         let rejected = stream(&budget).collect().await.unwrap_err();
         assert_eq!(rejected.code(), Code::ResourceExhausted);
         let expected: Vec<u8> = (0..100).flat_map(|n| vec![n; 16 << 10]).collect();

@@ -11,16 +11,16 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body as _, Frame, SizeHint};
-use tenure_places::{Bounds, Network, Place, Places};
+use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotLimits};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::super::protocol::Protocol;
-use super::super::refusal::{Applied, refusal};
+use super::super::status::{Applied, error_status};
 use crate::limits::{
     RESPONSE_BYTES_FREE, RESPONSE_BYTES_MAX, SHORT_RESPONSE_BYTES, SHORT_RESPONSES_RESERVE_BYTES,
 };
-use crate::telemetry::{Metrics, Shed};
+use crate::telemetry::{Metrics, ShedReason};
 
 /// Frames that are read before the response headers are sent: a unary message and its trailers.
 const PREFETCH_FRAMES: usize = 2;
@@ -28,17 +28,17 @@ const PREFETCH_FRAMES: usize = 2;
 /// The memory for unsent responses, shared by all listeners.
 #[derive(Clone, Debug)]
 pub(super) struct ResponsePools {
-    main: Places<Network>,
+    main: FairLimiter<ClientNetwork>,
     /// Lets short responses through when long ones have filled `main`.
-    reserve: Places<Network>,
+    reserve: FairLimiter<ClientNetwork>,
 }
 
 impl Default for ResponsePools {
     fn default() -> Self {
         let pool = |bytes| {
-            Places::new(Bounds {
-                kept: 0,
-                ..Bounds::shared(bytes)
+            FairLimiter::new(SlotLimits {
+                reserved: 0,
+                ..SlotLimits::with_total(bytes)
             })
         };
         Self {
@@ -53,14 +53,14 @@ impl Default for ResponsePools {
 #[derive(Clone, Debug)]
 pub struct ResponseBudget {
     pub(super) pools: ResponsePools,
-    pub(super) client: Network,
+    pub(super) client: ClientNetwork,
     pub(super) metrics: Arc<Metrics>,
 }
 
 /// Response bytes that count against the budget until this is dropped.
 #[derive(Debug)]
 pub struct Reservation {
-    _bytes: Place<Network>,
+    _bytes: Slot<ClientNetwork>,
 }
 
 impl ResponseBudget {
@@ -70,17 +70,17 @@ impl ResponseBudget {
 
     /// Reserves memory for one response or stream message. Returns `None` if it does not fit.
     pub fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        let take = |pool: &Places<Network>| {
-            let mut place = pool.none(self.client);
-            let fits = place.resize(bytes.saturating_sub(RESPONSE_BYTES_FREE));
-            fits.then_some(Reservation { _bytes: place })
+        let take = |pool: &FairLimiter<ClientNetwork>| {
+            let mut slot = pool.empty_slot(self.client);
+            let fits = slot.resize(bytes.saturating_sub(RESPONSE_BYTES_FREE));
+            fits.then_some(Reservation { _bytes: slot })
         };
         let mut reservation = take(&self.pools.main);
         if reservation.is_none() && bytes <= SHORT_RESPONSE_BYTES {
             reservation = take(&self.pools.reserve);
         }
         if reservation.is_none() {
-            self.metrics.shed(Shed::Answers);
+            self.metrics.shed(ShedReason::Responses);
         }
         reservation
     }
@@ -90,7 +90,7 @@ impl ResponseBudget {
 struct ChargedBytes {
     data: Bytes,
     _reservation: Reservation,
-    _call: Arc<Place<Network>>,
+    _call: Arc<Slot<ClientNetwork>>,
 }
 
 impl AsRef<[u8]> for ChargedBytes {
@@ -109,7 +109,7 @@ pub(super) struct MeteredBody {
     protocol: Protocol,
     budget: ResponseBudget,
     /// The call's slot among the responses that are not completely sent.
-    call: Arc<Place<Network>>,
+    call: Arc<Slot<ClientNetwork>>,
 }
 
 impl MeteredBody {
@@ -121,7 +121,7 @@ impl MeteredBody {
         body: Body,
         protocol: Protocol,
         budget: ResponseBudget,
-        call: Place<Network>,
+        call: Slot<ClientNetwork>,
     ) -> Result<Self, Status> {
         let mut metered = Self {
             prefetched: VecDeque::with_capacity(PREFETCH_FRAMES),
@@ -163,7 +163,7 @@ impl MeteredBody {
         };
         let reservation = self.budget.reserve(data.len()).ok_or_else(|| {
             let message = ResponseBudget::EXHAUSTED;
-            refusal(
+            error_status(
                 Code::ResourceExhausted,
                 "OVERLOADED",
                 message,
@@ -223,7 +223,7 @@ impl http_body::Body for MeteredBody {
 #[cfg(test)]
 mod tests {
     use http_body_util::{BodyExt, Full, StreamBody};
-    use tenure_places::Claim;
+    use tenure_admission::SlotClass;
 
     use super::*;
 
@@ -232,7 +232,7 @@ mod tests {
     fn budget(pools: &ResponsePools, client: u8) -> ResponseBudget {
         ResponseBudget {
             pools: pools.clone(),
-            client: Network::of(Some([10, 0, 0, client].into())),
+            client: ClientNetwork::from_address(Some([10, 0, 0, client].into())),
             metrics: Arc::default(),
         }
     }
@@ -254,8 +254,13 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_stay_charged_after_the_body_is_dropped() {
-        let (pools, calls) = (ResponsePools::default(), Places::new(Bounds::shared(16)));
-        let call = calls.take(Network::default(), Claim::Common).unwrap();
+        let (pools, calls) = (
+            ResponsePools::default(),
+            FairLimiter::new(SlotLimits::with_total(16)),
+        );
+        let call = calls
+            .acquire(ClientNetwork::default(), SlotClass::Common)
+            .unwrap();
         let body = Body::new(Full::new(Bytes::from(vec![7; MIB])));
         let body = MeteredBody::new(body, Protocol::Http, budget(&pools, 0), call).await;
         let mut body = body.unwrap();
@@ -263,7 +268,7 @@ mod tests {
         let frame = body.frame().await.unwrap().unwrap();
         assert!(body.is_end_stream());
         drop(body);
-        let charged = || (pools.main.taken(), calls.taken());
+        let charged = || (pools.main.in_use(), calls.in_use());
         assert_eq!(charged(), (MIB - RESPONSE_BYTES_FREE, 1));
         drop(frame);
         assert_eq!(charged(), (0, 0));
@@ -275,7 +280,7 @@ mod tests {
         let data = Bytes::from(vec![7; MIB + RESPONSE_BYTES_FREE]);
         let frames = std::iter::repeat(data).map(|data| Ok::<_, Status>(Frame::data(data)));
         let body = Body::new(StreamBody::new(futures_util::stream::iter(frames)));
-        let call = pools.main.none(Network::default());
+        let call = pools.main.empty_slot(ClientNetwork::default());
         let body = MeteredBody::new(body, Protocol::Grpc, budget(&pools, 0), call).await;
         let (mut body, mut unread) = (body.unwrap(), Vec::new());
         while let Some(frame) = body.frame().await {

@@ -5,7 +5,7 @@
 use http::{HeaderMap, HeaderName, Request, Response};
 use tonic::body::Body;
 
-use super::{Next, Step};
+use super::{Middleware, Next};
 
 /// Headers with these prefixes are removed.
 const PREFIXES: [&str; 6] = [
@@ -29,21 +29,25 @@ const NAMES: [&str; 6] = [
 const SECRET: [&str; 2] = ["authorization", "x-vault-token"];
 
 #[derive(Clone, Debug)]
-pub(in crate::listen) struct Scrub;
+pub(in crate::listen) struct ScrubHeaders;
 
-impl Step for Scrub {
+impl Middleware for ScrubHeaders {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
         scrub(request.headers_mut());
-        next.take(request).await
+        next.handle(request).await
     }
 }
 
 fn scrub(headers: &mut HeaderMap) {
-    let bad = |name: &HeaderName| {
+    let is_spoofable = |name: &HeaderName| {
         let name = name.as_str();
         NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     };
-    let names: Vec<HeaderName> = headers.keys().filter(|name| bad(name)).cloned().collect();
+    let names: Vec<HeaderName> = headers
+        .keys()
+        .filter(|name| is_spoofable(name))
+        .cloned()
+        .collect();
     for name in names {
         headers.remove(name);
     }
@@ -59,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_only_nodes_may_say_is_taken_away() {
+    fn spoofable_headers_are_removed() {
         let mut headers = HeaderMap::new();
         for name in [
             "x-tenure-internal-node",

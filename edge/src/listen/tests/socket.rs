@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::*;
 use crate::config::UnixAddress;
 
-fn at(path: &Path, limits: EdgeLimits) -> ListenerConfig {
+fn unix_config(path: &Path, limits: EdgeLimits) -> ListenerConfig {
     ListenerConfig {
         address: ListenAddress::Unix(UnixAddress {
             path: path.to_owned(),
@@ -30,10 +30,10 @@ async fn channel(path: &Path) -> Channel {
 const CALLS: usize = 20;
 
 #[tokio::test]
-async fn clients_at_a_file_have_no_address_and_all_places() {
+async fn unix_clients_have_no_address_or_per_client_limit() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("socket");
-    let config = at(
+    let config = unix_config(
         &path,
         EdgeLimits {
             connections_max: CALLS + 1,
@@ -41,35 +41,35 @@ async fn clients_at_a_file_have_no_address_and_all_places() {
             ..EdgeLimits::default()
         },
     );
-    assert!(Bounds::shared(CALLS + 1).each < CALLS);
+    assert!(SlotLimits::with_total(CALLS + 1).per_client < CALLS);
     let listener = ClientListener::bind(&config).await.unwrap();
     let mode = std::fs::metadata(&path).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o640);
-    let (play, stop) = (Play::default(), CancellationToken::new());
-    *play.client.lock().unwrap() = Some(([127, 0, 0, 1], 1).into());
+    let (test_service, stop) = (TestService::default(), CancellationToken::new());
+    *test_service.client.lock().unwrap() = Some(([127, 0, 0, 1], 1).into());
     let done = tokio::spawn(serve_clients(
         listener,
-        play.service(),
+        test_service.service(),
         edge(),
         stop.clone(),
     ));
     call(channel(&path).await, "").await.unwrap();
-    assert_eq!(*play.client.lock().unwrap(), None);
+    assert_eq!(*test_service.client.lock().unwrap(), None);
     let mut calls = Vec::new();
     for _ in 0..CALLS {
         calls.push(tokio::spawn(call(channel(&path).await, "wait")));
     }
-    until("all calls at once", || {
-        play.running.load(Ordering::SeqCst) == CALLS
+    wait_until("all calls at once", || {
+        test_service.running.load(Ordering::SeqCst) == CALLS
     })
     .await;
-    play.release.notify_waiters();
+    test_service.release.notify_waiters();
     for call in calls {
         call.await.unwrap().unwrap();
     }
     // A socket that is in use is not replaced.
-    let taken = ClientListener::bind(&config).await.unwrap_err();
-    assert!(taken.to_string().contains("in use"), "{taken}");
+    let error = ClientListener::bind(&config).await.unwrap_err();
+    assert!(error.to_string().contains("in use"), "{error}");
     call(channel(&path).await, "").await.unwrap();
     stop.cancel();
     done.await.unwrap();
@@ -77,21 +77,21 @@ async fn clients_at_a_file_have_no_address_and_all_places() {
 }
 
 #[tokio::test]
-async fn a_file_goes_with_its_last_listener() {
+async fn socket_file_is_removed_with_its_last_listener() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("socket");
-    let config = at(&path, EdgeLimits::default());
+    let config = unix_config(&path, EdgeLimits::default());
     // Leave a stale socket file, as a killed server would.
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
     assert!(path.exists());
     let first = ClientListener::bind(&config).await.unwrap();
-    let again = first.again(EdgeLimits::default()).unwrap();
+    let duplicate = first.try_clone_with_limits(EdgeLimits::default()).unwrap();
     drop(first);
     drop(std::os::unix::net::UnixStream::connect(&path).unwrap());
     // A listener does not remove a file that another server has replaced.
     std::fs::remove_file(&path).unwrap();
     let second = ClientListener::bind(&config).await.unwrap();
-    drop(again);
+    drop(duplicate);
     assert!(path.exists());
     drop(second);
     assert!(!path.exists());

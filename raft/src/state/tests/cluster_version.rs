@@ -1,7 +1,7 @@
 //! Tests of the cluster version in the state, the identity file and backups.
 
 use super::{
-    swap::{restoring, saved},
+    swap::{restore_entries, save_backup},
     *,
 };
 use crate::{backup::Decoder, identity::NodeIdentity, limits::CLUSTER_VERSION};
@@ -37,7 +37,7 @@ fn versions(state: &State, dir: &Path) -> (u32, u32) {
 fn backup_version(file: &[u8]) -> u32 {
     let mut decoder = Decoder::default();
     decoder.push(file);
-    while decoder.part().unwrap().is_some() {}
+    while decoder.next_frame().unwrap().is_some() {}
     let version = decoder.finish().unwrap().cluster_version;
     // Releases without cluster versions reject any other value than 1 at this offset.
     assert_eq!(file[8..12], version.to_be_bytes());
@@ -94,13 +94,13 @@ async fn a_backup_carries_the_version_and_a_restore_does_not_lower_it() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine) = open_member(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
-    let old_backup = saved(&state).await;
+    let old_backup = save_backup(&state).await;
     assert_eq!(backup_version(&old_backup), 1);
 
     apply(&mut machine, vec![raise(2)]).await.unwrap();
-    let restore = restoring(&old_backup, 3, 3);
+    let restore = restore_entries(&old_backup, 3, 3);
     apply(&mut machine, restore).await.unwrap();
     assert_eq!(state.view().unwrap().restores(), 1);
     assert_eq!(state.cluster_version(), CLUSTER_VERSION);
-    assert_eq!(backup_version(&saved(&state).await), CLUSTER_VERSION);
+    assert_eq!(backup_version(&save_backup(&state).await), CLUSTER_VERSION);
 }

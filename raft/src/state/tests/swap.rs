@@ -4,14 +4,14 @@ use futures_util::StreamExt;
 
 use super::*;
 use crate::{
-    backup::{self, Decoder, Part, staging},
+    backup::{self, BackupFrame, Decoder, staging},
     txn::Record,
 };
 
 const RESTORE: staging::RestoreId = [9; 16];
 
 /// Returns a backup of the current state.
-pub(super) async fn saved(state: &State) -> Vec<u8> {
+pub(super) async fn save_backup(state: &State) -> Vec<u8> {
     let mut frames = backup::save(state.view().unwrap(), CLUSTER, ());
     let mut file = Vec::new();
     while let Some(frame) = frames.next().await {
@@ -24,23 +24,23 @@ fn sha256(file: &[u8]) -> Bytes {
     let mut decoder = Decoder::default();
     decoder.push(file);
     loop {
-        if let Part::End(summary) = decoder.part().unwrap().unwrap() {
+        if let BackupFrame::End(summary) = decoder.next_frame().unwrap().unwrap() {
             return Bytes::copy_from_slice(&summary.sha256);
         }
     }
 }
 
 /// Returns the entries that stage a file and swap it in, starting at `index` and `revision`.
-pub(super) fn restoring(file: &[u8], index: u64, revision: u64) -> Vec<Entry> {
-    let pieces: Vec<_> = file.chunks(100).collect();
+pub(super) fn restore_entries(file: &[u8], index: u64, revision: u64) -> Vec<Entry> {
+    let chunks: Vec<_> = file.chunks(100).collect();
     let mut entries: Vec<Entry> = (0..)
-        .zip(&pieces)
-        .map(|(n, piece)| {
-            let put = put(&staging::key(&RESTORE, n), piece, None);
+        .zip(&chunks)
+        .map(|(n, chunk)| {
+            let put = put(&staging::key(&RESTORE, n), chunk, None);
             normal(index + n, &command(7, revision + n, vec![vec![put]]))
         })
         .collect();
-    let count = pieces.len() as u64;
+    let count = chunks.len() as u64;
     let on_top = vec![put(b"\x02top", b"held", None)];
     let swap = internal::Command {
         swap_in: Some(internal::SwapIn {
@@ -60,14 +60,14 @@ fn rows(state: &State) -> Vec<(Bytes, Record)> {
 
 /// Writes 30 records and backs them up, then replaces them and adds a node ID and a membership.
 /// Returns the original rows and the backup.
-async fn changed_since(
+async fn backup_then_modify(
     machine: &mut StateMachine,
     state: &State,
 ) -> (Vec<(Bytes, Record)>, Vec<u8>) {
     apply(machine, (1..=30).map(one_put).collect())
         .await
         .unwrap();
-    let (rows, file) = (rows(state), saved(state).await);
+    let (rows, file) = (rows(state), save_backup(state).await);
     let node_id = put(b"\x01n", b"3", None);
     let more = vec![vec![
         delete_range(b"\x02", b"\x03"),
@@ -97,31 +97,31 @@ async fn changed_since(
 /// A stalled receiver loses its guard and its view even if it keeps the stream, and the stream then
 /// ends with an error.
 #[tokio::test]
-async fn a_backup_that_nobody_takes_gives_its_turn_back() {
+async fn stalled_backup_releases_its_guard() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, (1..=30).map(one_put).collect())
         .await
         .unwrap();
-    let (turn, given_back) = tokio::sync::oneshot::channel::<()>();
+    let (guard, released) = tokio::sync::oneshot::channel::<()>();
     let (idle, view) = (Duration::from_millis(50), state.view().unwrap());
-    let frames = backup::save_within(idle, view, CLUSTER, turn);
-    let waited = tokio::time::timeout(Duration::from_secs(20), given_back);
+    let frames = backup::save_with_idle_timeout(idle, view, CLUSTER, guard);
+    let waited = tokio::time::timeout(Duration::from_secs(20), released);
     assert!(waited.await.is_ok(), "the guard was not released");
     let left: Vec<_> = frames.collect().await;
     assert!(left.last().is_some_and(Result::is_err));
 }
 
 #[tokio::test]
-async fn a_swap_is_exact_and_keeps_what_belongs_to_the_cluster() {
+async fn swap_restores_records_and_keeps_cluster_data() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, observed) = open(dir.path());
-    let (mut before, file) = changed_since(&mut machine, &state).await;
+    let (mut before, file) = backup_then_modify(&mut machine, &state).await;
     let membership = state.membership();
     *observed.outside.lock().unwrap() = Some(state.clone());
     let old_view = state.view().unwrap();
 
-    let entries = restoring(&file, 33, 32);
+    let entries = restore_entries(&file, 33, 32);
     let count = entries.len() as u64;
     // Apply the restore in one stream with the entries before and after it.
     let after = command(1, 32 + count + 60, vec![vec![put(b"\x02z", b"z", None)]]);
@@ -150,7 +150,7 @@ async fn a_swap_is_exact_and_keeps_what_belongs_to_the_cluster() {
     assert_eq!(state.membership(), membership);
     assert!(matches!(
         old_view.get(b"\x02"),
-        Err(ViewError::GenerationEnded)
+        Err(ViewError::GenerationReplaced)
     ));
     assert!(!observed.outside_could_read.load(Ordering::Relaxed));
     assert_eq!(
@@ -186,15 +186,15 @@ async fn a_swap_is_exact_and_keeps_what_belongs_to_the_cluster() {
 async fn a_crash_before_the_swap_replays_it() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
-    let (_, file) = changed_since(&mut machine, &state).await;
+    let (_, file) = backup_then_modify(&mut machine, &state).await;
     state.flush().unwrap();
-    let entries = restoring(&file, 33, 32);
+    let entries = restore_entries(&file, 33, 32);
     let (staged, swap) = entries.split_at(entries.len() - 1);
     apply(&mut machine, staged.to_vec()).await.unwrap();
     let crashed = TempDir::new().unwrap();
     copy_tree(dir.path(), crashed.path());
     apply(&mut machine, swap.to_vec()).await.unwrap();
-    let whole = rows(&state);
+    let expected = rows(&state);
     let again = TempDir::new().unwrap();
     copy_tree(dir.path(), again.path());
 
@@ -204,23 +204,23 @@ async fn a_crash_before_the_swap_replays_it() {
         (1, 0)
     );
     apply(&mut machine, entries).await.unwrap();
-    assert_eq!(rows(&state), whole);
+    assert_eq!(rows(&state), expected);
     let (state, _machine, _) = open(again.path());
     assert_eq!(
         (state.generation(), state.view().unwrap().restores()),
         (2, 1)
     );
-    assert_eq!(rows(&state), whole);
+    assert_eq!(rows(&state), expected);
 }
 
 /// A node whose disk lost a chunk stops instead of serving a partial state.
 #[tokio::test]
-async fn a_missing_or_changed_piece_is_an_error_and_changes_nothing() {
+async fn missing_or_modified_chunk_fails_and_changes_nothing() {
     for change in [0, 1, 2] {
         let dir = TempDir::new().unwrap();
         let (state, mut machine, _) = open(dir.path());
-        let (_, file) = changed_since(&mut machine, &state).await;
-        let mut entries = restoring(&file, 33, 32);
+        let (_, file) = backup_then_modify(&mut machine, &state).await;
+        let mut entries = restore_entries(&file, 33, 32);
         let swap = entries.pop().unwrap();
         let last = entries.len() - 1;
         let empty = command(7, 32 + last as u64, vec![vec![]]);
@@ -254,12 +254,14 @@ async fn a_missing_or_changed_piece_is_an_error_and_changes_nothing() {
 
 /// A backup of an empty state is valid.
 #[tokio::test]
-async fn a_backup_of_nothing_restores_nothing() {
+async fn empty_backup_restores_empty_state() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
-    let file = saved(&state).await;
+    let file = save_backup(&state).await;
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
-    apply(&mut machine, restoring(&file, 2, 2)).await.unwrap();
+    apply(&mut machine, restore_entries(&file, 2, 2))
+        .await
+        .unwrap();
     let rows = rows(&state);
     assert_eq!(rows.len(), 1, "only the entry's own write remains");
 }
@@ -269,14 +271,16 @@ async fn dropping_the_state_waits_until_a_replaced_database_is_closed() {
     let dir = TempDir::new().unwrap();
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
-    let backup = saved(&state).await;
+    let backup = save_backup(&state).await;
     // This view holds the first generation, so its cleanup starts only with the drop below.
     let view = state.view().unwrap();
     let replaced = dir
         .path()
         .join("state")
         .join(super::super::open::generation_name(state.generation()));
-    apply(&mut machine, restoring(&backup, 2, 3)).await.unwrap();
+    apply(&mut machine, restore_entries(&backup, 2, 3))
+        .await
+        .unwrap();
     assert!(replaced.exists());
     drop((state, machine, view));
     assert!(!replaced.exists());

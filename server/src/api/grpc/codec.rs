@@ -7,13 +7,13 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-use crate::pipeline::Answer;
+use crate::pipeline::CallResponse;
 
 /// Decodes requests as raw bytes and encodes pipeline responses.
-pub struct AnswerCodec;
+pub struct PassthroughCodec;
 
-impl Codec for AnswerCodec {
-    type Encode = Answer;
+impl Codec for PassthroughCodec {
+    type Encode = CallResponse;
     type Decode = Bytes;
     type Encoder = Self;
     type Decoder = Self;
@@ -27,17 +27,17 @@ impl Codec for AnswerCodec {
     }
 }
 
-impl Encoder for AnswerCodec {
-    type Item = Answer;
+impl Encoder for PassthroughCodec {
+    type Item = CallResponse;
     type Error = Status;
 
-    fn encode(&mut self, answer: Answer, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        to.put(answer.into_bytes());
+    fn encode(&mut self, response: CallResponse, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        to.put(response.into_bytes());
         Ok(())
     }
 }
 
-impl Decoder for AnswerCodec {
+impl Decoder for PassthroughCodec {
     type Item = Bytes;
     type Error = Status;
 

@@ -12,12 +12,12 @@ use crate::{
         Services,
         http::{
             Operation,
-            generic::{self, Answer as Found, Page},
+            generic::{self, GenericResponse as Found, Page},
         },
     },
     error::Error,
     operations::convert::{page_rows, page_start, page_token},
-    pipeline::{Answer, ListWindow, wrap::WRAP_TTL},
+    pipeline::{CallResponse, ListWindow, wrap::WRAP_TTL},
 };
 
 /// A `SecretsService` request that can be translated to HTTP.
@@ -27,13 +27,13 @@ trait Generic: Rpc {
     fn path(&self) -> &str;
 
     /// Takes the request's JSON data, and stores any pagination in the extensions.
-    fn data(&mut self, beside: &mut Extensions) -> Result<Vec<u8>, Error>;
+    fn data(&mut self, extensions: &mut Extensions) -> Result<Vec<u8>, Error>;
 
     fn answer(found: Found) -> Self::Answer;
 }
 
 macro_rules! generic {
-    ($($request:ident, $operation:ident, |$call:ident, $beside:ident| $data:expr, |$found:ident| $answer:expr;)*) => {$(
+    ($($request:ident, $operation:ident, |$call:ident, $extensions:ident| $data:expr, |$found:ident| $response:expr;)*) => {$(
         impl Generic for v1::$request {
             const OPERATION: Operation = Operation::$operation;
 
@@ -41,13 +41,13 @@ macro_rules! generic {
                 &self.path
             }
 
-            fn data(&mut self, $beside: &mut Extensions) -> Result<Vec<u8>, Error> {
+            fn data(&mut self, $extensions: &mut Extensions) -> Result<Vec<u8>, Error> {
                 let $call = self;
                 $data
             }
 
             fn answer($found: Found) -> Self::Answer {
-                $answer
+                $response
             }
         }
     )*};
@@ -92,7 +92,7 @@ generic! {
         beside.insert(page(call)?);
         Ok(Vec::new())
     }, |found| {
-        let last = found.keys.last().filter(|_| found.goes_on);
+        let last = found.keys.last().filter(|_| found.has_more);
         v1::ListResponse {
             next_page_token: page_token(last.map(String::as_bytes)),
             keys: found.keys,
@@ -138,7 +138,7 @@ pub(super) async fn serve(
     services: &Arc<Services>,
     method: &str,
     request: Request<Bytes>,
-) -> Result<Result<Response<Answer>, Status>, Request<Bytes>> {
+) -> Result<Result<Response<CallResponse>, Status>, Request<Bytes>> {
     match method {
         <v1::ReadRequest as Rpc>::METHOD => serve_as::<v1::ReadRequest>(services, request).await,
         <v1::WriteRequest as Rpc>::METHOD => serve_as::<v1::WriteRequest>(services, request).await,
@@ -154,7 +154,7 @@ pub(super) async fn serve(
 async fn serve_as<C: Generic>(
     services: &Arc<Services>,
     request: Request<Bytes>,
-) -> Result<Result<Response<Answer>, Status>, Request<Bytes>> {
+) -> Result<Result<Response<CallResponse>, Status>, Request<Bytes>> {
     let Ok(mut call) = C::decode(request.get_ref().clone()) else {
         return Err(request);
     };
@@ -166,20 +166,20 @@ async fn serve_as<C: Generic>(
         Ok(data) => data,
         Err(error) => return Ok(Err(error.into())),
     };
-    let asked_to_wrap = metadata.contains_key(WRAP_TTL);
+    let wrap_requested = metadata.contains_key(WRAP_TTL);
     let caller = (metadata, extensions);
     let found = generic::serve(services, caller, C::OPERATION, call.path(), data).await;
     Ok(found.map(|found| {
         let Some(mut info) = found.wrap_info.clone() else {
-            return Response::new(Answer::new(C::answer(found)));
+            return Response::new(CallResponse::new(C::answer(found)));
         };
         info.warnings.clone_from(&found.warnings);
-        let wrapped = super::tell_wrap_info(Response::new(Answer::wrapped(info)));
-        match asked_to_wrap {
+        let wrapped = super::attach_wrap_info(Response::new(CallResponse::wrapped(info)));
+        match wrap_requested {
             true => wrapped,
             // This is a rewrap. The caller has no reason to check the metadata and its old token is
             // spent, so the new token must be in the message.
-            false => wrapped.map(|_| Answer::new(C::answer(found))),
+            false => wrapped.map(|_| CallResponse::new(C::answer(found))),
         }
     }))
 }

@@ -29,14 +29,14 @@ use tonic::{
 };
 use tower::Service;
 
-use self::codec::AnswerCodec;
+use self::codec::PassthroughCodec;
 use super::Services;
 use crate::{
-    audit::Incoming,
+    audit::IncomingRequest,
     error::Error,
     limits::REFLECTION_REQUEST_BYTES_MAX,
-    operations::{self, Method},
-    pipeline::{Answer, CallOptions},
+    operations::{self, MethodHandler},
+    pipeline::{CallOptions, CallResponse},
 };
 
 /// The metadata key that carries the `WrapInfo` of a wrapped response.
@@ -94,13 +94,13 @@ impl Service<Request<Body>> for GrpcApi {
         let Some(method) = operations::method(&path) else {
             return Box::pin(self.others.call(request));
         };
-        let unary = Unary {
+        let unary = UnaryHandler {
             services,
             path,
             method,
         };
         // The listener has decompressed the request and applied the configured size limit.
-        let mut grpc = Grpc::new(AnswerCodec)
+        let mut grpc = Grpc::new(PassthroughCodec)
             .send_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(REQUEST_BYTES_CEILING);
         Box::pin(async move { Ok(grpc.unary(unary, request).await) })
@@ -108,28 +108,28 @@ impl Service<Request<Body>> for GrpcApi {
 }
 
 /// The handler of one unary call.
-struct Unary {
+struct UnaryHandler {
     services: Arc<Services>,
     path: String,
-    method: Method,
+    method: MethodHandler,
 }
 
-impl UnaryService<Bytes> for Unary {
-    type Response = Answer;
-    type Future = BoxFuture<'static, Result<tonic::Response<Answer>, Status>>;
+impl UnaryService<Bytes> for UnaryHandler {
+    type Response = CallResponse;
+    type Future = BoxFuture<'static, Result<tonic::Response<CallResponse>, Status>>;
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let (services, method) = (Arc::clone(&self.services), self.method);
         let path = std::mem::take(&mut self.path);
         Box::pin(async move {
             entries::check(&path, request.get_ref())?;
-            let read = match method {
-                Method::Call(read) => read,
-                Method::Open(serve) => {
+            let decode = match method {
+                MethodHandler::Call(decode) => decode,
+                MethodHandler::Open(serve) => {
                     let remote = request.remote_addr();
-                    if let Some(changed) = changes_node(&path) {
+                    if let Some(audit_path) = unauthenticated_write_path(&path) {
                         let audit = &services.pipeline.audit;
-                        Incoming::begin(request.extensions(), audit, changed).await;
+                        IncomingRequest::begin(request.extensions(), audit, audit_path).await;
                     }
                     let answer = serve(&services.pipeline.instance, request.into_inner(), remote);
                     let mut response = tonic::Response::new(answer.await?);
@@ -138,16 +138,16 @@ impl UnaryService<Bytes> for Unary {
                 }
             };
             let request = match generic::serve(&services, &path, request).await {
-                Ok(mut answered) => {
-                    answered
+                Ok(mut result) => {
+                    result
                         .iter_mut()
                         .for_each(tonic::Response::disable_compression);
-                    return answered.map(tell_wrap_info);
+                    return result.map(attach_wrap_info);
                 }
                 Err(request) => request,
             };
             let (metadata, extensions, body) = request.into_parts();
-            let call = read(body)
+            let call = decode(body)
                 .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
             let is_list = call.kind().is_list;
             let request = tonic::Request::from_parts(metadata, extensions, call);
@@ -159,13 +159,13 @@ impl UnaryService<Bytes> for Unary {
             if !is_list {
                 answer.disable_compression();
             }
-            Ok(tell_wrap_info(answer))
+            Ok(attach_wrap_info(answer))
         })
     }
 }
 
 /// Returns the HTTP path of an unauthenticated method that changes the node, for auditing.
-fn changes_node(method: &str) -> Option<&'static str> {
+fn unauthenticated_write_path(method: &str) -> Option<&'static str> {
     match method {
         v1::InitRequest::METHOD => Some("sys/init"),
         v1::UnsealRequest::METHOD => Some("sys/unseal"),
@@ -175,12 +175,12 @@ fn changes_node(method: &str) -> Option<&'static str> {
 }
 
 /// If the response is wrapped, moves its `WrapInfo` into the metadata and empties the message.
-fn tell_wrap_info(mut response: tonic::Response<Answer>) -> tonic::Response<Answer> {
+fn attach_wrap_info(mut response: tonic::Response<CallResponse>) -> tonic::Response<CallResponse> {
     if let Some(info) = response.get_ref().wrap_info() {
         let mut info = MetadataValue::from_bytes(&info.encode_to_vec());
         info.set_sensitive(true);
         response.metadata_mut().insert_bin(WRAP_INFO, info);
-        *response.get_mut() = Answer::encoded(Bytes::new());
+        *response.get_mut() = CallResponse::encoded(Bytes::new());
     }
     response
 }

@@ -15,17 +15,17 @@ use tonic::{Status, body::Body};
 use super::framing::{accepts_gzip, requests, response, single};
 use crate::{
     api::Services,
-    backup::{self, File},
+    backup::{self, SnapshotUpload},
     error::Error,
     limits::RESTORE_IDLE_MS,
     pipeline::{CallOptions, Context},
 };
 
 /// The handler of a streaming method.
-type Handler = fn(Arc<Services>, Request<Body>) -> BoxFuture<'static, Opened>;
+type Handler = fn(Arc<Services>, Request<Body>) -> BoxFuture<'static, StreamResult>;
 
 /// The response of a stream, or the reason why it was not opened.
-type Opened = Result<Response<Body>, Status>;
+type StreamResult = Result<Response<Body>, Status>;
 
 /// Returns the handler for `path` if that is a streaming method.
 pub(super) fn handler(path: &str) -> Option<Handler> {
@@ -40,46 +40,46 @@ pub(super) fn handler(path: &str) -> Option<Handler> {
     })
 }
 
-async fn keep_alive(services: Arc<Services>, request: Request<Body>) -> Opened {
+async fn keep_alive(services: Arc<Services>, request: Request<Body>) -> StreamResult {
     let gzip = accepts_gzip(request.headers());
     let request = tonic::Request::from_http(request.map(requests));
     let messages = services.streams.keep_alive(&services.pipeline, request);
     Ok(response(messages.await?, gzip))
 }
 
-async fn watch(services: Arc<Services>, request: Request<Body>) -> Opened {
+async fn watch(services: Arc<Services>, request: Request<Body>) -> StreamResult {
     let gzip = accepts_gzip(request.headers());
     let request = single(request).await?;
     let messages = services.streams.watch(&services.pipeline, request);
     Ok(response(messages.await?, gzip))
 }
 
-async fn save(services: Arc<Services>, request: Request<Body>) -> Opened {
+async fn save(services: Arc<Services>, request: Request<Body>) -> StreamResult {
     let gzip = accepts_gzip(request.headers());
     let request = single::<v1::SaveSnapshotRequest>(request).await?;
     services.pipeline.admit(&request, request.get_ref())?;
-    let context = Context::of(&request, CallOptions::default())?;
+    let context = Context::from_request(&request, CallOptions::default())?;
     let frames = services.saves.save(&services.pipeline, &context).await?;
     let messages = frames.map_ok(|data| v1::SaveSnapshotResponse { data });
     Ok(response(messages, gzip))
 }
 
-async fn restore(services: Arc<Services>, request: Request<Body>) -> Opened {
+async fn restore(services: Arc<Services>, request: Request<Body>) -> StreamResult {
     let (head, body) = request.into_parts();
     let request = tonic::Request::from_http(Request::from_parts(head, ()));
-    let context = Context::of(&request, CallOptions::default())?;
+    let context = Context::from_request(&request, CallOptions::default())?;
     let mut parts = requests::<v1::RestoreSnapshotRequest>(body);
     let idle = Duration::from_millis(RESTORE_IDLE_MS);
     let first = timeout(idle, parts.try_next()).await;
     let first = first.map_err(|_| Error::deadline(Applied::No))??;
     // If the options are not first, report that only after the caller has been authenticated.
-    let (options, file): (_, File) = match first.and_then(|first| first.part) {
+    let (options, file): (_, SnapshotUpload) = match first.and_then(|first| first.part) {
         Some(Part::Options(options)) => (options, Box::pin(parts.map(data))),
         _ => {
-            let refused = Err(Status::from(misplaced()));
+            let error = Err(Status::from(out_of_order()));
             (
                 v1::RestoreOptions::default(),
-                Box::pin(stream::iter([refused])),
+                Box::pin(stream::iter([error])),
             )
         }
     };
@@ -91,10 +91,10 @@ async fn restore(services: Arc<Services>, request: Request<Body>) -> Opened {
 fn data(message: Result<v1::RestoreSnapshotRequest, Status>) -> Result<bytes::Bytes, Status> {
     match message?.part {
         Some(Part::Data(data)) => Ok(data),
-        _ => Err(misplaced().into()),
+        _ => Err(out_of_order().into()),
     }
 }
 
-fn misplaced() -> Error {
+fn out_of_order() -> Error {
     Error::invalid_argument("a restore must send the options once, followed by the snapshot data")
 }

@@ -27,17 +27,17 @@ impl HttpCall for v1::ListAuditDevicesRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let devices = answer.devices.into_iter().map(|device| {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let devices = response.devices.into_iter().map(|device| {
             let path = format!("{}/", device.path);
-            let shown = json!({
+            let entry = json!({
                 "type": device.r#type,
                 "description": device.description,
                 "options": device.options,
                 "local": device.local.unwrap_or(true),
                 "path": path,
             });
-            (path, shown)
+            (path, entry)
         });
         Reply::data_and_fields(devices.collect())
     }
@@ -79,8 +79,8 @@ impl HttpCall for v1::HashAuditInputRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::data_and_fields(Map::from_iter([("hash".to_owned(), answer.hash.into())]))
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::data_and_fields(Map::from_iter([("hash".to_owned(), response.hash.into())]))
     }
 }
 
@@ -104,8 +104,8 @@ impl HttpCall for v1::ReadAuditedHeadersRequest {
         Ok(Self { name: path(input) })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let headers = answer.headers.into_iter().map(|header| {
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let headers = response.headers.into_iter().map(|header| {
             // Echo the name in the spelling that the client used.
             let name = input.capture().map_or(header.name, str::to_owned);
             (name, json!({ "hmac": header.hmac }))

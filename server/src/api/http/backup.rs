@@ -12,7 +12,7 @@ use tenure_proto::v1;
 use tonic::{Status, body::Body};
 
 use super::{
-    Caller, HttpCall, Replying,
+    HttpCall, HttpCaller, ReplyFuture,
     body::Input,
     envelope::Reply,
     route::{Route, read, write},
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     api::Services,
-    backup::{self, File},
+    backup::{self, SnapshotUpload},
     error::Error,
     pipeline::{Context, ListWindow},
 };
@@ -29,10 +29,10 @@ const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
 const FORCE: &str = "/v1/sys/storage/raft/snapshot-force";
 
 /// The handler of a route that streams its request or response body.
-pub type Streamed = fn(Arc<Services>, Caller, Body) -> Replying;
+pub type StreamedHandler = fn(Arc<Services>, HttpCaller, Body) -> ReplyFuture;
 
 /// The routes that stream their bodies.
-pub const STREAMED: [(Route, Streamed); 3] = [
+pub const STREAMED: [(Route, StreamedHandler); 3] = [
     (read(SNAPSHOT), |services, caller, _| {
         Box::pin(save(services, caller))
     }),
@@ -44,12 +44,12 @@ pub const STREAMED: [(Route, Streamed); 3] = [
     }),
 ];
 
-async fn save(services: Arc<Services>, caller: Caller) -> Result<Reply, Status> {
+async fn save(services: Arc<Services>, caller: HttpCaller) -> Result<Reply, Status> {
     let request = caller.request(());
     services
         .pipeline
         .admit(&request, &v1::SaveSnapshotRequest {})?;
-    let context = Context::of(&request, caller.options(ListWindow::default()))?;
+    let context = Context::from_request(&request, caller.options(ListWindow::default()))?;
     let frames = backup::pack(services.saves.save(&services.pipeline, &context).await?);
     let body = StreamBody::new(frames.map(|frame| frame.map(Frame::data)));
     Ok(Reply::file(Body::new(body)))
@@ -57,14 +57,14 @@ async fn save(services: Arc<Services>, caller: Caller) -> Result<Reply, Status> 
 
 async fn restore(
     services: Arc<Services>,
-    caller: Caller,
+    caller: HttpCaller,
     body: Body,
     force: bool,
 ) -> Result<Reply, Status> {
     let options = v1::RestoreOptions { force };
     let request = caller.request(());
     services.pipeline.admit(&request, &options)?;
-    let context = Context::of(&request, caller.options(ListWindow::default()))?;
+    let context = Context::from_request(&request, caller.options(ListWindow::default()))?;
     let frames = BodyStream::new(body.map_err(|error| match error.details() {
         [] => Error::invalid_argument("failed to read the snapshot from the request body").into(),
         _ => error,
@@ -75,9 +75,9 @@ async fn restore(
             Err(status) => Some(Err(status)),
         }
     });
-    let file: File = Box::pin(data);
+    let file: SnapshotUpload = Box::pin(data);
     backup::restore(&services.pipeline, options, &context, file).await?;
-    Ok(Reply::done())
+    Ok(Reply::no_content())
 }
 
 impl HttpCall for v1::ResumeExpirationRequest {
@@ -88,7 +88,7 @@ impl HttpCall for v1::ResumeExpirationRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::data(json!({ "held_since": time(answer.held_since.as_ref()) }))
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::data(json!({ "held_since": time(response.held_since.as_ref()) }))
     }
 }

@@ -9,15 +9,15 @@ use tonic::Status;
 use super::{
     backup,
     body::Input,
-    caller::Caller,
+    caller::HttpCaller,
     envelope::Reply,
-    route::{Entry, Route},
+    route::{Route, RouteEntry},
     sys,
 };
 use crate::{
     api::Services,
     error::Error,
-    pipeline::{Answer, AnyCall, Call, UnauthenticatedEndpoint},
+    pipeline::{AnyCall, Call, CallResponse, UnauthenticatedEndpoint},
 };
 
 /// The HTTP form of a call.
@@ -37,22 +37,22 @@ pub trait HttpCall: Call {
     fn from_http(input: &mut Input) -> Result<Self, Error>;
 
     /// Converts the call's response to an HTTP reply. The default is 204.
-    fn to_reply(_answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::done()
+    fn to_reply(_response: Self::Answer, _input: &Input) -> Reply {
+        Reply::no_content()
     }
 }
 
 /// A future that resolves to a reply.
-pub type Replying = Pin<Box<dyn Future<Output = Result<Reply, Status>> + Send>>;
+pub type ReplyFuture = Pin<Box<dyn Future<Output = Result<Reply, Status>> + Send>>;
 /// The handler of a route.
 #[derive(Clone, Copy)]
 pub enum Handler {
     /// A pipeline call.
     Call(HttpBinding),
     /// An endpoint that needs no token.
-    Open(fn(Arc<Services>, Caller, Input) -> Replying),
+    Unauthenticated(fn(Arc<Services>, HttpCaller, Input) -> ReplyFuture),
     /// An endpoint that streams a file.
-    Streamed(backup::Streamed),
+    Streamed(backup::StreamedHandler),
 }
 
 /// The type-erased form of an [`HttpCall`].
@@ -67,25 +67,25 @@ pub struct HttpBinding {
     /// See [`HttpCall::UNSUPPORTED`].
     pub unsupported: &'static [Unsupported],
     /// See [`HttpCall::from_http`].
-    pub read: fn(&mut Input) -> Result<Box<dyn AnyCall>, Error>,
+    pub parse: fn(&mut Input) -> Result<Box<dyn AnyCall>, Error>,
     /// See [`HttpCall::to_reply`].
-    pub reply: fn(Answer, &Input) -> Result<Reply, Error>,
+    pub reply: fn(CallResponse, &Input) -> Result<Reply, Error>,
 }
 
 impl HttpBinding {
-    const fn of<C: HttpCall>() -> Self {
+    const fn for_call<C: HttpCall>() -> Self {
         Self {
             method: C::METHOD,
             unauthenticated: C::UNAUTHENTICATED,
             takes_bytes: C::TAKES_BYTES,
             unsupported: C::UNSUPPORTED,
-            read: |input| Ok(Box::new(C::from_http(input)?)),
-            reply: |answer, input| {
-                let answer = answer.into_message()?;
-                let goes_on = C::default().next_page(&answer).is_some();
-                let mut reply = C::to_reply(answer, input);
-                if goes_on {
-                    reply.goes_on();
+            parse: |input| Ok(Box::new(C::from_http(input)?)),
+            reply: |response, input| {
+                let response = response.into_message()?;
+                let has_more = C::default().next_page(&response).is_some();
+                let mut reply = C::to_reply(response, input);
+                if has_more {
+                    reply.set_has_more();
                 }
                 Ok(reply)
             },
@@ -96,13 +96,13 @@ impl HttpBinding {
 /// A unary method of the public API, which may have HTTP routes.
 trait Unary {
     /// Returns the method's routes.
-    fn entries() -> Vec<Entry>;
+    fn entries() -> Vec<RouteEntry>;
 }
 
 impl<C: HttpCall> Unary for C {
-    fn entries() -> Vec<Entry> {
-        let handler = Handler::Call(HttpBinding::of::<C>());
-        let entry = |route: &Route| Entry {
+    fn entries() -> Vec<RouteEntry> {
+        let handler = Handler::Call(HttpBinding::for_call::<C>());
+        let entry = |route: &Route| RouteEntry {
             route: *route,
             handler,
         };
@@ -115,7 +115,7 @@ impl<C: HttpCall> Unary for C {
 macro_rules! served_elsewhere {
     ($($request:ident),*) => {$(
         impl Unary for v1::$request {
-            fn entries() -> Vec<Entry> {
+            fn entries() -> Vec<RouteEntry> {
                 Vec::new()
             }
         }
@@ -130,18 +130,19 @@ served_elsewhere!(
     LoginRequest
 );
 
-macro_rules! entries_of {
+macro_rules! route_entries {
     ($($request:ty,)*) => {
         [$(<$request as Unary>::entries()),*]
     };
 }
 
 /// Returns all routes, including the unauthenticated and the streamed ones.
-pub fn routes() -> Vec<Entry> {
-    let calls = tenure_proto::unary_requests!(entries_of);
-    let open = sys::OPEN.map(|(route, handler)| (route, Handler::Open(handler)));
+pub fn routes() -> Vec<RouteEntry> {
+    let calls = tenure_proto::unary_requests!(route_entries);
+    let open = sys::UNAUTHENTICATED_ROUTES
+        .map(|(route, handler)| (route, Handler::Unauthenticated(handler)));
     let files = backup::STREAMED.map(|(route, handler)| (route, Handler::Streamed(handler)));
     let others = open.into_iter().chain(files);
-    let others = others.map(|(route, handler)| Entry { route, handler });
+    let others = others.map(|(route, handler)| RouteEntry { route, handler });
     calls.into_iter().flatten().chain(others).collect()
 }

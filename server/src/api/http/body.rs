@@ -25,7 +25,7 @@ pub struct Input {
     /// The path segments that the pattern captured.
     pub captures: Vec<String>,
     /// The query parameters.
-    pub query: Pairs,
+    pub query: QueryParams,
     /// The fields of the body.
     pub fields: Fields,
     /// The raw body, for calls that set [`super::HttpCall::TAKES_BYTES`].
@@ -83,13 +83,13 @@ impl Input {
 
 /// The decoded parameters of a query. It records which of them have been read.
 #[derive(Default)]
-pub struct Pairs {
-    pairs: Vec<Pair>,
+pub struct QueryParams {
+    pairs: Vec<QueryParam>,
     /// If set, lookups find no parameters.
     is_disabled: bool,
 }
 
-struct Pair {
+struct QueryParam {
     name: String,
     value: String,
     is_read: AtomicBool,
@@ -98,12 +98,12 @@ struct Pair {
 /// Parameters that select the operation.
 pub const OPERATION_PARAMETERS: [&str; 3] = ["list", "scan", "help"];
 
-impl Pairs {
+impl QueryParams {
     /// Parses a query string.
     ///
     /// # Errors
     /// Fails if the query is malformed, too long or has too many parameters.
-    pub fn of_query(query: &str) -> Result<Self, Error> {
+    pub fn from_query(query: &str) -> Result<Self, Error> {
         if query.len() > HTTP_QUERY_BYTES_MAX {
             let message = format!("the query string exceeds {HTTP_QUERY_BYTES_MAX} bytes");
             return Err(Error::invalid_argument(message));
@@ -114,7 +114,7 @@ impl Pairs {
                 format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
             return Err(Error::invalid_argument(message));
         }
-        let pairs = pairs.into_iter().map(|(name, value)| Pair {
+        let pairs = pairs.into_iter().map(|(name, value)| QueryParam {
             name,
             value,
             is_read: AtomicBool::new(false),
@@ -134,7 +134,7 @@ impl Pairs {
         }
     }
 
-    fn parse(text: &str, otherwise: &str) -> Result<Vec<(String, String)>, Error> {
+    fn parse(text: &str, error_message: &str) -> Result<Vec<(String, String)>, Error> {
         let decode = |text| percent_decode(text, true);
         text.split('&')
             .filter(|pair| !pair.is_empty())
@@ -143,7 +143,7 @@ impl Pairs {
                 Some((decode(key)?, decode(value)?))
             })
             .collect::<Option<_>>()
-            .ok_or_else(|| Error::invalid_argument(otherwise))
+            .ok_or_else(|| Error::invalid_argument(error_message))
     }
 
     /// Returns the first value of a parameter, and marks it as read.
@@ -176,13 +176,13 @@ impl Pairs {
     /// # Errors
     /// Fails if the limit is not an integer.
     pub fn window(&self) -> Result<ListWindow, Error> {
-        let given = |name| self.get(name).filter(|text| !text.is_empty());
-        let limit = given("limit").filter(|text| *text != "max");
+        let non_empty = |name| self.get(name).filter(|text| !text.is_empty());
+        let limit = non_empty("limit").filter(|text| *text != "max");
         let limit = limit.map(str::parse::<i64>).transpose();
         let limit = limit.map_err(|_| Error::invalid_argument("limit: must be an integer"))?;
         let limit = limit.and_then(|limit| usize::try_from(limit).ok());
         Ok(ListWindow {
-            after: given("after").map(str::to_owned),
+            after: non_empty("after").map(str::to_owned),
             limit: limit.filter(|limit| *limit > 0),
         })
     }
@@ -190,7 +190,7 @@ impl Pairs {
     /// Returns whether a boolean parameter is present and true.
     pub fn is_true(&self, name: &str) -> bool {
         self.get(name)
-            .is_some_and(|value| truth(value) == Some(true))
+            .is_some_and(|value| parse_bool(value) == Some(true))
     }
 }
 
@@ -200,7 +200,7 @@ impl Pairs {
 /// Returns the listener's error, or `INVALID_ARGUMENT` if the body was interrupted.
 pub async fn read(body: Body) -> Result<Bytes, Status> {
     match body.collect().await {
-        Ok(whole) => Ok(whole.to_bytes()),
+        Ok(collected) => Ok(collected.to_bytes()),
         Err(status) if !status.details().is_empty() => Err(status),
         Err(_) => Err(Error::invalid_argument("failed to read the request body").into()),
     }
@@ -211,9 +211,9 @@ pub async fn read(body: Body) -> Result<Bytes, Status> {
 ///
 /// # Errors
 /// Fails if a form is malformed or exceeds a limit.
-pub fn json_text(kind: Option<&HeaderValue>, bytes: &Bytes) -> Result<Bytes, Error> {
+pub fn json_text(content_type: Option<&HeaderValue>, bytes: &Bytes) -> Result<Bytes, Error> {
     let trimmed = bytes.trim_ascii();
-    Ok(match is_form(kind, trimmed) {
+    Ok(match is_form(content_type, trimmed) {
         true => form(trimmed)?.to_json().into(),
         false if trimmed == b"null" => Bytes::new(),
         false => bytes.slice_ref(trimmed),
@@ -222,12 +222,12 @@ pub fn json_text(kind: Option<&HeaderValue>, bytes: &Bytes) -> Result<Bytes, Err
 
 /// Returns whether a body is a form. The content type is not enough, because `curl -d` labels JSON
 /// as a form too.
-fn is_form(kind: Option<&HeaderValue>, bytes: &[u8]) -> bool {
-    let says_so = kind.is_some_and(|kind| {
-        let kind = kind.as_bytes();
-        kind.starts_with(b"application/x-www-form-urlencoded")
+fn is_form(content_type: Option<&HeaderValue>, bytes: &[u8]) -> bool {
+    let declared_as_form = content_type.is_some_and(|content_type| {
+        let content_type = content_type.as_bytes();
+        content_type.starts_with(b"application/x-www-form-urlencoded")
     });
-    says_so && !matches!(bytes.first(), None | Some(b'{' | b'['))
+    declared_as_form && !matches!(bytes.first(), None | Some(b'{' | b'['))
 }
 
 /// Parses a body as a form if it is declared as one and does not look like JSON, and otherwise as
@@ -235,21 +235,24 @@ fn is_form(kind: Option<&HeaderValue>, bytes: &[u8]) -> bool {
 ///
 /// # Errors
 /// Fails if the body is malformed, exceeds a limit or is not an object.
-pub fn fields(kind: Option<&HeaderValue>, bytes: &[u8]) -> Result<Fields, Error> {
+pub fn fields(content_type: Option<&HeaderValue>, bytes: &[u8]) -> Result<Fields, Error> {
     let bytes = bytes.trim_ascii();
-    match is_form(kind, bytes) {
+    match is_form(content_type, bytes) {
         true => form(bytes),
-        false => Ok(Fields::of_json(bytes)?),
+        false => Ok(Fields::from_json(bytes)?),
     }
 }
 
 fn form(bytes: &[u8]) -> Result<Fields, Error> {
-    let broken = "invalid form data";
-    let text = std::str::from_utf8(bytes).map_err(|_| Error::invalid_argument(broken))?;
-    Ok(Fields::of_pairs(Pairs::parse(text, broken)?)?)
+    let error_message = "invalid form data";
+    let text = std::str::from_utf8(bytes).map_err(|_| Error::invalid_argument(error_message))?;
+    Ok(Fields::from_pairs(QueryParams::parse(
+        text,
+        error_message,
+    )?)?)
 }
 
-fn truth(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "true" | "True" | "TRUE" | "t" | "T" | "1" => Some(true),
         "false" | "False" | "FALSE" | "f" | "F" | "0" => Some(false),

@@ -14,7 +14,7 @@ use crate::{
 
 /// The sender of an HTTP request.
 #[derive(Clone)]
-pub struct Caller {
+pub struct HttpCaller {
     /// The request headers.
     pub metadata: MetadataMap,
     /// The connection details from the listener.
@@ -25,10 +25,10 @@ pub struct Caller {
     pub raw_parameters: Option<RawParameters>,
 }
 
-impl Caller {
+impl HttpCaller {
     /// Returns whether this listener allows such a call without a token.
     pub fn allows_unauthenticated(&self, unauthenticated: Option<UnauthenticatedEndpoint>) -> bool {
-        let context = Context::of(&self.request(()), CallOptions::default());
+        let context = Context::from_request(&self.request(()), CallOptions::default());
         context.is_ok_and(|context| context.allows_unauthenticated(unauthenticated))
     }
 
@@ -36,13 +36,13 @@ impl Caller {
     /// response. A generic gRPC call supplies its own page.
     pub fn options(&self, window: ListWindow) -> CallOptions {
         let page = self.extensions.get::<generic::Page>();
-        let here = self.metadata.get("x-vault-no-request-forwarding");
+        let no_forwarding = self.metadata.get("x-vault-no-request-forwarding");
         CallOptions {
             list: ListOptions {
                 all_pages: page.is_none(),
                 window: page.map_or(window, |page| page.0.clone()),
             },
-            no_forwarding: here.is_some_and(|value| !value.is_empty()),
+            no_forwarding: no_forwarding.is_some_and(|value| !value.is_empty()),
         }
     }
 
@@ -60,7 +60,7 @@ impl Caller {
 
     /// Wraps a rejected request as a pipeline request. The raw fields are dropped, because no
     /// constraint checks them and a standby need not forward them.
-    pub fn refused(&self, call: Refused) -> tonic::Request<Box<dyn AnyCall>> {
+    pub fn rejected_request(&self, call: Refused) -> tonic::Request<Box<dyn AnyCall>> {
         let caller = Self {
             raw_parameters: None,
             ..self.clone()
@@ -71,7 +71,7 @@ impl Caller {
 
     /// Returns the token in the headers, parsed as the pipeline does.
     pub fn own_token(&self) -> Option<String> {
-        let context = Context::of(&self.request(()), CallOptions::default()).ok()?;
+        let context = Context::from_request(&self.request(()), CallOptions::default()).ok()?;
         Some(context.token().ok()?.expose().to_owned())
     }
 }

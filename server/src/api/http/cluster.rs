@@ -45,14 +45,14 @@ impl HttpCall for v1::GetClusterStatusRequest {
         Ok(Self { look: look.into() })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let without_quorum = answer.without_quorum;
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let without_quorum = response.without_quorum;
         let mut reply = match input.pattern {
-            HA_STATUS => ha_status(answer),
-            AUTOPILOT => Reply::data(health(&answer)),
-            AUTOPILOT_CONFIGURATION => Reply::data(watch()),
-            cluster_version::STATUS => cluster_version::status(answer),
-            _ => configuration(answer),
+            HA_STATUS => ha_status(response),
+            AUTOPILOT => Reply::data(autopilot_state(&response)),
+            AUTOPILOT_CONFIGURATION => Reply::data(autopilot_configuration()),
+            cluster_version::STATUS => cluster_version::status(response),
+            _ => configuration(response),
         };
         if without_quorum {
             reply.warn(WITHOUT_QUORUM.to_owned());
@@ -61,8 +61,8 @@ impl HttpCall for v1::GetClusterStatusRequest {
     }
 }
 
-fn configuration(answer: v1::GetClusterStatusResponse) -> Reply {
-    let servers = answer.members.into_iter().map(|member| {
+fn configuration(response: v1::GetClusterStatusResponse) -> Reply {
+    let servers = response.members.into_iter().map(|member| {
         json!({
             "node_id": member.name,
             "address": member.peer_address,
@@ -74,8 +74,8 @@ fn configuration(answer: v1::GetClusterStatusResponse) -> Reply {
     Reply::data(json!({ "config": { "index": 0, "servers": servers } }))
 }
 
-fn ha_status(answer: v1::GetClusterStatusResponse) -> Reply {
-    let nodes = answer.members.into_iter().map(|member| {
+fn ha_status(response: v1::GetClusterStatusResponse) -> Reply {
+    let nodes = response.members.into_iter().map(|member| {
         json!({
             "hostname": member.name,
             "api_address": member.api_address,
@@ -91,22 +91,22 @@ fn ha_status(answer: v1::GetClusterStatusResponse) -> Reply {
 
 /// Returns the members in the format of Vault's autopilot state. A member is healthy if it
 /// responded recently and is unsealed.
-fn health(answer: &v1::GetClusterStatusResponse) -> Value {
+fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
     let is_voter = |member: &v1::Member| member.role == i32::from(v1::MemberRole::Voter);
     let is_healthy = |member: &v1::Member| member.state.as_ref().is_some_and(|one| !one.sealed);
     let names = |voters: bool| {
-        let members = answer.members.iter();
+        let members = response.members.iter();
         let names = members.filter(|member| is_voter(member) == voters);
         names.map(|member| member.name.clone()).collect::<Vec<_>>()
     };
     let voters = names(true);
-    let members = answer.members.iter();
-    let good = members
+    let members = response.members.iter();
+    let healthy_voters = members
         .filter(|member| is_voter(member) && is_healthy(member))
         .count();
     let quorum = voters.len() / 2 + 1;
-    let leader = answer.members.iter().find(|member| member.leader);
-    let servers = answer.members.iter().map(|member| {
+    let leader = response.members.iter().find(|member| member.leader);
+    let servers = response.members.iter().map(|member| {
         let status = match (member.leader, is_voter(member)) {
             (true, _) => "leader",
             (false, true) => "voter",
@@ -118,7 +118,7 @@ fn health(answer: &v1::GetClusterStatusResponse) -> Value {
             "name": member.name,
             "address": member.peer_address,
             "node_status": if member.state.is_some() { "alive" } else { "failed" },
-            "last_term": answer.term,
+            "last_term": response.term,
             "last_index": state.applied_index,
             "healthy": is_healthy(member),
             "status": status,
@@ -128,8 +128,8 @@ fn health(answer: &v1::GetClusterStatusResponse) -> Value {
         (member.name.clone(), server)
     });
     json!({
-        "healthy": answer.members.iter().all(is_healthy),
-        "failure_tolerance": good.saturating_sub(quorum),
+        "healthy": response.members.iter().all(is_healthy),
+        "failure_tolerance": healthy_voters.saturating_sub(quorum),
         "leader": leader.map(|member| member.name.clone()),
         "voters": voters,
         "non_voters": names(false),
@@ -139,7 +139,7 @@ fn health(answer: &v1::GetClusterStatusResponse) -> Value {
 
 /// Returns the fixed autopilot configuration. Learners become voters once they have caught up, and
 /// dead members stay until an operator removes them.
-fn watch() -> Value {
+fn autopilot_configuration() -> Value {
     json!({
         "cleanup_dead_servers": false,
         "dead_server_last_contact_threshold": "0s",
@@ -167,16 +167,16 @@ impl HttpCall for v1::ListVersionsRequest {
         Ok(Self::default())
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let (mut names, mut runs) = (Vec::new(), Map::new());
-        for run in answer.versions {
-            let shown = json!({
+        for run in response.versions {
+            let entry = json!({
                 "previous_version": names.last(),
                 "timestamp_installed": time(run.first_active.as_ref()),
                 // Builds do not record their date.
                 "build_date": "",
             });
-            runs.insert(run.version.clone(), shown);
+            runs.insert(run.version.clone(), entry);
             names.push(run.version);
         }
         Reply::data(json!({ "keys": names, "key_info": runs }))
@@ -192,10 +192,10 @@ impl HttpCall for v1::CreateJoinTokenRequest {
         Ok(Self { ttl })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data(json!({
-            "join_token": answer.join_token,
-            "expire_time": time(answer.expire_time.as_ref()),
+            "join_token": response.join_token,
+            "expire_time": time(response.expire_time.as_ref()),
         }))
     }
 }

@@ -35,7 +35,7 @@ const RATE_LIMIT_HEADERS: [&str; 3] = ["x-ratelimit-limit", "x-ratelimit-remaini
 
 pub(super) enum Content {
     /// No body at all.
-    Nothing,
+    Empty,
     /// Vault's response envelope.
     Enveloped(Box<Envelope>),
     /// JSON without an envelope.
@@ -67,14 +67,14 @@ type Lease = (String, bool, i64);
 pub(super) struct Envelope {
     lease: Option<Lease>,
     data: Data,
-    beside: Map<String, Value>,
+    top_level_fields: Map<String, Value>,
     auth: Value,
     /// Set if the response is wrapped, in which case the other fields are empty.
     pub(super) wrap_info: Option<v1::WrapInfo>,
     warnings: Vec<String>,
     /// Whether a list has more names. Only generic gRPC calls report this; HTTP clients request the
     /// next page.
-    pub(super) goes_on: bool,
+    pub(super) has_more: bool,
 }
 
 impl Reply {
@@ -89,11 +89,11 @@ impl Reply {
     }
 
     /// Creates a 204 response.
-    pub fn done() -> Self {
+    pub fn no_content() -> Self {
         Self {
             status: StatusCode::NO_CONTENT,
             code: Code::Ok,
-            content: Content::Nothing,
+            content: Content::Empty,
             headers: Vec::new(),
             location: None,
         }
@@ -123,7 +123,7 @@ impl Reply {
     }
 
     /// Sets the lease ID, which is empty if there is no lease, and whether it is renewable.
-    pub fn on_lease(mut self, id: String, renewable: bool) -> Self {
+    pub fn with_lease(mut self, id: String, renewable: bool) -> Self {
         if let Content::Enveloped(envelope) = &mut self.content
             && let Some(lease) = &mut envelope.lease
         {
@@ -142,12 +142,12 @@ impl Reply {
     }
 
     /// Overrides the status, for a batch in which some items failed.
-    pub fn in_part(self, status: StatusCode) -> Self {
+    pub fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
 
     /// Creates a 307 redirect.
-    pub fn elsewhere(location: HeaderValue) -> Self {
+    pub fn redirect(location: HeaderValue) -> Self {
         Self {
             location: Some(location),
             ..Self::bare(StatusCode::TEMPORARY_REDIRECT, json!({ "errors": [] }))
@@ -158,7 +158,7 @@ impl Reply {
     /// have. The envelope's own fields take precedence.
     pub fn data_and_fields(fields: Map<String, Value>) -> Self {
         Self::enveloped(Envelope {
-            beside: fields.clone(),
+            top_level_fields: fields.clone(),
             data: Data::Value(fields.into()),
             ..Envelope::default()
         })
@@ -184,19 +184,19 @@ impl Reply {
     /// Renders the response for wrapping. Returns `None` if it is empty, an error, a file or
     /// already wrapped.
     pub fn into_rendered(self) -> Option<RenderedResponse> {
-        let is_refusal = !self.status.is_success();
+        let is_error = !self.status.is_success();
         let (json, accessor) = match self.content {
             Content::Enveloped(envelope) if envelope.wrap_info.is_none() => {
                 let accessor = envelope.auth["accessor"].as_str().unwrap_or_default();
                 let accessor = accessor.to_owned();
                 (envelope.into_json(String::new()), accessor)
             }
-            Content::Bare(value) if !is_refusal => (value.to_string().into_bytes(), String::new()),
+            Content::Bare(value) if !is_error => (value.to_string().into_bytes(), String::new()),
             Content::Plain(text, _) => {
                 let value = json!({ "text": text });
                 (value.to_string().into_bytes(), String::new())
             }
-            Content::Nothing | Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => {
+            Content::Empty | Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => {
                 return None;
             }
         };
@@ -235,7 +235,7 @@ impl Reply {
             data,
             auth,
             warnings,
-            beside: fields
+            top_level_fields: fields
                 .into_iter()
                 .map(|(name, raw)| (name, value(raw)))
                 .collect(),
@@ -253,7 +253,7 @@ impl Reply {
     }
 
     /// Creates a 202 response with warnings.
-    pub fn started(warnings: Vec<String>) -> Self {
+    pub fn accepted(warnings: Vec<String>) -> Self {
         Self {
             status: StatusCode::ACCEPTED,
             ..Self::enveloped(Envelope {
@@ -264,9 +264,9 @@ impl Reply {
     }
 
     /// Creates a 204 response, or a 200 response if there are warnings.
-    pub fn done_with(warnings: Vec<String>) -> Self {
+    pub fn no_content_or_warnings(warnings: Vec<String>) -> Self {
         if warnings.is_empty() {
-            return Self::done();
+            return Self::no_content();
         }
         Self::enveloped(Envelope {
             warnings,
@@ -282,7 +282,7 @@ impl Reply {
         warnings: Vec<String>,
     ) -> Self {
         let mut keys: Vec<String> = keys.into_iter().collect();
-        window.keep(&mut keys, String::clone);
+        window.apply(&mut keys, String::clone);
         if keys.is_empty() {
             return Self {
                 code: Code::NotFound,
@@ -352,7 +352,7 @@ impl Reply {
     pub fn warn(&mut self, warning: String) {
         match &mut self.content {
             Content::Enveloped(envelope) => envelope.warnings.push(warning),
-            Content::Nothing => *self = Self::done_with(vec![warning]),
+            Content::Empty => *self = Self::no_content_or_warnings(vec![warning]),
             Content::Bare(Value::Object(body)) if self.status.is_success() => {
                 if let Value::Array(warnings) = body.entry("warnings").or_insert_with(|| json!([]))
                 {
@@ -370,19 +370,19 @@ impl Reply {
     }
 
     /// Records that the list has more names.
-    pub fn goes_on(&mut self) {
+    pub fn set_has_more(&mut self) {
         if let Content::Enveloped(envelope) = &mut self.content {
-            envelope.goes_on = true;
+            envelope.has_more = true;
         }
     }
 
     /// Copies the rate limit headers from the pipeline's response metadata.
     pub fn add_rate_limits(&mut self, headers: &MetadataMap) {
-        let told = RATE_LIMIT_HEADERS.iter().filter_map(|name| {
+        let rate_limits = RATE_LIMIT_HEADERS.iter().filter_map(|name| {
             let value = headers.get(*name)?.to_str().ok()?;
             Some((*name, HeaderValue::from_str(value).ok()?))
         });
-        self.headers.extend(told);
+        self.headers.extend(rate_limits);
     }
 
     /// Returns whether the status is anything but 404, and the content.
@@ -400,7 +400,7 @@ impl Reply {
 
     /// Removes the body, for a HEAD request.
     pub fn without_body(mut self) -> Self {
-        self.content = Content::Nothing;
+        self.content = Content::Empty;
         self
     }
 
@@ -416,7 +416,7 @@ impl Reply {
             (Body::new(whole), kind)
         };
         let (body, kind) = match self.content {
-            Content::Nothing => (Body::empty(), ""),
+            Content::Empty => (Body::empty(), ""),
             Content::Plain(plain, kind) => text(plain.into_bytes(), kind),
             Content::Bare(value) => text(value.to_string().into_bytes(), JSON),
             Content::Enveloped(envelope) => {
@@ -463,7 +463,7 @@ impl Envelope {
             false => self.warnings.into(),
         };
         let wrap_info = self.wrap_info.as_ref().map_or(Value::Null, wrap_info);
-        let mut fields = self.beside;
+        let mut fields = self.top_level_fields;
         fields.extend([
             ("request_id".to_owned(), request_id.into()),
             ("lease_id".to_owned(), lease_id.into()),
@@ -489,7 +489,7 @@ impl Envelope {
 
 /// Returns the envelope's `wrap_info` object.
 fn wrap_info(info: &v1::WrapInfo) -> Value {
-    let mut shown = json!({
+    let mut object = json!({
         "token": info.token,
         "accessor": info.accessor,
         "ttl": seconds(info.ttl.as_ref()),
@@ -497,9 +497,9 @@ fn wrap_info(info: &v1::WrapInfo) -> Value {
         "creation_path": info.creation_path,
     });
     if !info.wrapped_accessor.is_empty() {
-        shown["wrapped_accessor"] = info.wrapped_accessor.as_str().into();
+        object["wrapped_accessor"] = info.wrapped_accessor.as_str().into();
     }
-    shown
+    object
 }
 
 #[cfg(test)]
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_envelope_has_these_keys_and_no_other() {
+    async fn envelope_has_exactly_the_vault_keys() {
         let (status, value) = body(Reply::data(json!({"a": 1}))).await;
         assert_eq!(status, StatusCode::OK);
         let mut keys: Vec<String> = value
@@ -528,7 +528,7 @@ mod tests {
             .cloned()
             .collect();
         keys.sort();
-        let wanted = [
+        let expected = [
             "auth",
             "data",
             "lease_duration",
@@ -538,11 +538,11 @@ mod tests {
             "warnings",
             "wrap_info",
         ];
-        assert_eq!(keys, wanted);
+        assert_eq!(keys, expected);
     }
 
     #[tokio::test]
-    async fn data_goes_out_as_it_came_in() {
+    async fn json_data_is_returned_unchanged() {
         let data = br#"{"n":12345678901234567890,"x":1e400,"n":0.10}"#;
         let response = Reply::text(data.to_vec(), 60, Vec::new()).into_response(None);
         let bytes = response.into_body().collect().await.unwrap().to_bytes();
@@ -553,18 +553,19 @@ mod tests {
             (status, missing.unwrap()["data"].clone()),
             (StatusCode::NOT_FOUND, Value::Null)
         );
-        let beside = Map::from_iter([("data".to_owned(), json!(1)), ("a".to_owned(), json!(2))]);
-        let (_, both) = body(Reply::data_and_fields(beside)).await;
+        let top_level_fields =
+            Map::from_iter([("data".to_owned(), json!(1)), ("a".to_owned(), json!(2))]);
+        let (_, both) = body(Reply::data_and_fields(top_level_fields)).await;
         let both = both.unwrap();
         assert_eq!((&both["data"]["data"], &both["a"]), (&json!(1), &json!(2)));
     }
 
     #[tokio::test]
-    async fn an_answer_that_waited_is_as_it_was() {
+    async fn rendered_response_round_trips() {
         let data = br#"{"n":12345678901234567890,"x":1.50}"#;
         let bare = |value: Reply| value.into_rendered().unwrap().json;
         let mut secret = Reply::text(data.to_vec(), 60, vec!["careful".into()]);
-        secret.goes_on();
+        secret.set_has_more();
         for reply in [
             bare(secret),
             bare(Reply::auth(json!({"accessor": "a"}), Vec::new())),
@@ -581,7 +582,7 @@ mod tests {
         assert_eq!(rate_limits.unwrap().accessor, "a");
         let empty = Reply::list([], &ListWindow::default(), Vec::new());
         for nothing in [
-            Reply::done(),
+            Reply::no_content(),
             empty,
             Reply::wrapped(v1::WrapInfo::default()),
         ] {
@@ -590,8 +591,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_204_and_an_empty_list_is_404_without_a_word() {
-        assert_eq!(body(Reply::done()).await, (StatusCode::NO_CONTENT, None));
+    async fn no_content_is_204_and_empty_list_is_404() {
+        assert_eq!(
+            body(Reply::no_content()).await,
+            (StatusCode::NO_CONTENT, None)
+        );
         let empty = body(Reply::list([], &ListWindow::default(), Vec::new())).await;
         assert_eq!(
             empty,
@@ -605,14 +609,14 @@ mod tests {
         .await;
         assert_eq!(status, StatusCode::OK);
         assert_eq!(full.unwrap()["data"], json!({ "keys": ["a", "b"] }));
-        let mut done = Reply::done();
+        let mut done = Reply::no_content();
         done.warn("late".into());
         let (status, warned) = body(done).await;
         assert_eq!(
             (status, warned.unwrap()["warnings"].clone()),
             (StatusCode::OK, json!(["late"]))
         );
-        let (status, warned) = body(Reply::done_with(vec!["careful".into()])).await;
+        let (status, warned) = body(Reply::no_content_or_warnings(vec!["careful".into()])).await;
         assert_eq!(
             (status, warned.unwrap()["warnings"].clone()),
             (StatusCode::OK, json!(["careful"]))

@@ -6,7 +6,7 @@ use tenure_edge::listen::APPLIED_KEY;
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt;
 
-use super::{envelope::Reply, error_messages::said};
+use super::{envelope::Reply, error_messages::vault_message};
 use crate::error::{AMONG_OWN, MOUNT};
 
 /// Returns the HTTP status of an error. It also depends on the route `pattern`, because Vault and
@@ -30,8 +30,8 @@ use crate::error::{AMONG_OWN, MOUNT};
 /// | sealed, uninitialized, no active node, or overloaded | 503 |
 /// | no writable audit device | 500 |
 /// | unsupported feature (clients read 501 as uninitialized) | 400 |
-fn status_of(code: Code, reason: &str, pattern: &str) -> StatusCode {
-    let creates = pattern.starts_with("/v1/auth/token/create");
+fn http_status(code: Code, reason: &str, pattern: &str) -> StatusCode {
+    let is_token_create = pattern.starts_with("/v1/auth/token/create");
     match (code, reason) {
         (_, "TOKEN_NOT_FOUND") if pattern == "/v1/auth/token/lookup" => StatusCode::FORBIDDEN,
         (_, "LEASE_NOT_FOUND") if pattern.starts_with("/v1/sys/leases/revoke") => {
@@ -47,7 +47,7 @@ fn status_of(code: Code, reason: &str, pattern: &str) -> StatusCode {
         (_, "RESERVED_PATH") => StatusCode::NOT_FOUND,
         (_, "UNSUPPORTED_MEDIA_TYPE") => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         (_, "POLICIES_NOT_SUBSET") => StatusCode::BAD_REQUEST,
-        (_, "ROOT_REQUIRED" | "SUDO_REQUIRED") if creates => StatusCode::BAD_REQUEST,
+        (_, "ROOT_REQUIRED" | "SUDO_REQUIRED") if is_token_create => StatusCode::BAD_REQUEST,
         (_, "MESSAGE_TOO_LARGE" | "TOO_LARGE") => StatusCode::PAYLOAD_TOO_LARGE,
         (_, "NOT_INITIALIZED" | "OVERLOADED" | "CONFLICT") => StatusCode::SERVICE_UNAVAILABLE,
         (_, "UNSUPPORTED_OPERATION") => StatusCode::METHOD_NOT_ALLOWED,
@@ -72,45 +72,45 @@ fn status_of(code: Code, reason: &str, pattern: &str) -> StatusCode {
 }
 
 /// Returns whether the error requires a redirect to the active node.
-pub fn is_elsewhere(refusal: &Status) -> bool {
-    let info = refusal.get_details_error_info();
+pub fn needs_redirect(error: &Status) -> bool {
+    let info = error.get_details_error_info();
     info.is_some_and(|info| info.reason == "NOT_PASSED_ON")
 }
 
 /// Converts an error to a reply with the body `{"errors": [...]}`.
-pub fn refused(refusal: &Status, pattern: &str) -> Reply {
-    let info = refusal.get_details_error_info();
+pub fn error_reply(error: &Status, pattern: &str) -> Reply {
+    let info = error.get_details_error_info();
     let reason = info.as_ref().map_or("", |info| info.reason.as_str());
-    let fact = |name| info.as_ref().and_then(|info| info.metadata.get(name));
-    let among_own = fact(AMONG_OWN).is_some();
-    let mount = fact(MOUNT).map_or("", String::as_str);
-    let said = said(reason, pattern, mount, refusal.message());
-    let status = match status_of(refusal.code(), reason, pattern) {
+    let metadata = |name| info.as_ref().and_then(|info| info.metadata.get(name));
+    let among_own = metadata(AMONG_OWN).is_some();
+    let mount = metadata(MOUNT).map_or("", String::as_str);
+    let text = vault_message(reason, pattern, mount, error.message());
+    let status = match http_status(error.code(), reason, pattern) {
         StatusCode::NO_CONTENT if among_own => StatusCode::FORBIDDEN,
         status => status,
     };
     let message = match status {
-        StatusCode::NO_CONTENT => return Reply::done(),
+        StatusCode::NO_CONTENT => return Reply::no_content(),
         // A caller that may look up tokens may learn that one does not exist.
-        StatusCode::FORBIDDEN if reason == "TOKEN_NOT_FOUND" => &said,
+        StatusCode::FORBIDDEN if reason == "TOKEN_NOT_FOUND" => &text,
         // Do not reveal whether a token was unknown, expired or revoked.
         StatusCode::FORBIDDEN => "permission denied",
         // A missing secret is a 404 without a message.
         _ if reason == "SECRET_NOT_FOUND" => "",
         _ if reason == "NOT_A_VERSIONED_PATH" => {
-            return Reply::text(Vec::new(), 0, vec![said.into_owned()]).not_found();
+            return Reply::text(Vec::new(), 0, vec![text.into_owned()]).not_found();
         }
-        _ => &said,
+        _ => &text,
     };
-    let mut reply = Reply::error(status, refusal.code(), message);
+    let mut reply = Reply::error(status, error.code(), message);
     // Only an authenticated caller learns which permission it lacks.
-    if status == StatusCode::FORBIDDEN && refusal.code() == Code::PermissionDenied {
-        reply.explain(refusal.message());
+    if status == StatusCode::FORBIDDEN && error.code() == Code::PermissionDenied {
+        reply.explain(error.message());
     }
-    reply.add_rate_limits(refusal.metadata());
+    reply.add_rate_limits(error.metadata());
     // A 4xx means that nothing was applied, unless this header says otherwise. For example, a lease
     // may be revoked while its credential still exists.
-    if let Some(applied) = fact(APPLIED_KEY)
+    if let Some(applied) = metadata(APPLIED_KEY)
         && (status.is_server_error() || applied == "maybe")
     {
         reply.add_applied(applied);
@@ -119,8 +119,8 @@ pub fn refused(refusal: &Status, pattern: &str) -> Reply {
 }
 
 /// Returns the response for an error that occurred before routing.
-pub fn refusal_reply(refusal: &Status) -> Response<Body> {
-    refused(refusal, "").into_response(None)
+pub fn error_response(error: &Status) -> Response<Body> {
+    error_reply(error, "").into_response(None)
 }
 
 #[cfg(test)]
@@ -132,7 +132,7 @@ mod tests {
     use crate::error::Error;
 
     #[test]
-    fn each_refusal_has_its_status() {
+    fn errors_map_to_http_statuses() {
         let lookup = "/v1/auth/token/lookup";
         let rows = [
             (Error::invalid_token(), "", 403),
@@ -237,14 +237,18 @@ mod tests {
             (Error::new(Code::ResourceExhausted, "BUSY", "x"), "", 429),
             (Error::new(Code::Aborted, "CONFLICT", "x"), "", 503),
         ];
-        for (error, pattern, wanted) in rows {
-            let said = format!("{error:?}");
-            let reply = refused(&Status::from(error), pattern).into_response(None);
-            assert_eq!(reply.status().as_u16(), wanted, "{said} at {pattern}");
+        for (error, pattern, expected) in rows {
+            let description = format!("{error:?}");
+            let reply = error_reply(&Status::from(error), pattern).into_response(None);
+            assert_eq!(
+                reply.status().as_u16(),
+                expected,
+                "{description} at {pattern}"
+            );
         }
         // Statuses without details, as the gRPC library produces them, are also mapped.
         for code in 0..=16 {
-            let reply = refusal_reply(&Status::new(Code::from_i32(code), "x"));
+            let reply = error_response(&Status::new(Code::from_i32(code), "x"));
             assert!(reply.status().as_u16() >= 400, "{code}");
         }
     }

@@ -7,21 +7,21 @@ use std::borrow::Cow;
 /// The placeholder for the mount path in a phrase.
 const MOUNT: &str = "{mount}";
 /// The route prefix of auth methods.
-const METHODS: &str = "/v1/sys/auth";
+const AUTH_ROUTES: &str = "/v1/sys/auth";
 
 /// What follows a phrase.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Then {
+enum Suffix {
     /// Nothing: the phrase is the whole message.
     End,
     /// A colon and Tenure's own message.
     Ours,
 }
-use Then::{End, Ours};
+use Suffix::{End, Ours};
 
 /// Rows of error reason, route prefix (empty for all routes), phrase and suffix. The first matching
 /// row applies.
-const WORDS: &[(&str, &str, &str, Then)] = &[
+const PHRASES: &[(&str, &str, &str, Suffix)] = &[
     ("NOT_AUDITED", "", "internal error", Ours),
     // Renewals. Nomad stops renewing a token when it sees these.
     ("NOT_RENEWABLE", "", "lease is not renewable", End),
@@ -145,7 +145,12 @@ const WORDS: &[(&str, &str, &str, Then)] = &[
         "no matching mount at \"{mount}\"",
         End,
     ),
-    ("MOUNT_NOT_FOUND", METHODS, "No auth engine at {mount}", End),
+    (
+        "MOUNT_NOT_FOUND",
+        AUTH_ROUTES,
+        "No auth engine at {mount}",
+        End,
+    ),
     (
         "MOUNT_NOT_FOUND",
         "/v1/sys/",
@@ -202,19 +207,26 @@ const WORDS: &[(&str, &str, &str, Then)] = &[
 
 /// Returns the HTTP message of an error, starting with Vault's phrase for the reason and route if
 /// there is one. `mount` is the path of the mount that the error concerns.
-pub fn said<'m>(reason: &str, pattern: &str, mount: &str, message: &'m str) -> Cow<'m, str> {
-    let mut lines = WORDS.iter();
-    let line = lines.find(|(of, at, ..)| *of == reason && pattern.starts_with(at));
-    let Some((_, _, phrase, then)) = line else {
+pub fn vault_message<'m>(
+    reason: &str,
+    pattern: &str,
+    mount: &str,
+    message: &'m str,
+) -> Cow<'m, str> {
+    let mut lines = PHRASES.iter();
+    let line = lines.find(|(row_reason, route_prefix, ..)| {
+        *row_reason == reason && pattern.starts_with(route_prefix)
+    });
+    let Some((_, _, phrase, suffix)) = line else {
         return message.into();
     };
     // Routes under `sys/auth` name a mount without its `auth/` prefix.
-    let mount = match pattern.starts_with(METHODS) {
+    let mount = match pattern.starts_with(AUTH_ROUTES) {
         true => mount.strip_prefix("auth/").unwrap_or(mount),
         false => mount,
     };
     let phrase = phrase.replace(MOUNT, mount);
-    match then {
+    match suffix {
         End => phrase.into(),
         Ours => format!("{phrase}: {message}").into(),
     }
@@ -228,7 +240,7 @@ mod tests {
 
     /// Clients match these phrases exactly, so any change breaks them.
     #[test]
-    fn the_phrases_are_those_of_vault() {
+    fn phrases_match_vault() {
         let rows = [
             (
                 "NOT_RENEWABLE",
@@ -301,26 +313,26 @@ mod tests {
             ("SEALED", "", "Vault is sealed"),
             ("INVALID_ARGUMENT", "", "ours"),
         ];
-        for (reason, pattern, wanted) in rows {
+        for (reason, pattern, expected) in rows {
             assert_eq!(
-                said(reason, pattern, "a/", "ours"),
-                wanted,
+                vault_message(reason, pattern, "a/", "ours"),
+                expected,
                 "{reason} {pattern}"
             );
         }
     }
 
     #[test]
-    fn every_line_is_for_a_reason_that_there_is_and_can_be_reached() {
-        for (at, (reason, place, ..)) in WORDS.iter().enumerate() {
+    fn every_row_has_a_known_reason_and_is_reachable() {
+        for (index, (reason, route_prefix, ..)) in PHRASES.iter().enumerate() {
             let name = format!("ERROR_REASON_{reason}");
             assert!(ErrorReason::from_str_name(&name).is_some(), "{reason}");
-            let hidden = WORDS[..at]
+            let hidden = PHRASES[..index]
                 .iter()
-                .any(|(other, before, ..)| other == reason && place.starts_with(before));
+                .any(|(other, before, ..)| other == reason && route_prefix.starts_with(before));
             assert!(
                 !hidden,
-                "{reason} at {place:?} is shadowed by an earlier row"
+                "{reason} at {route_prefix:?} is shadowed by an earlier row"
             );
         }
     }

@@ -42,9 +42,9 @@ impl HttpCall for v1::StartGenerateRootRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let mut fields = root_fields(answer.status);
-        fields["otp"] = answer.otp.into();
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let mut fields = root_fields(response.status);
+        fields["otp"] = response.otp.into();
         reply(fields, input)
     }
 }
@@ -59,8 +59,8 @@ impl HttpCall for v1::GetGenerateRootRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        reply(root_fields(answer.status), input)
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        reply(root_fields(response.status), input)
     }
 }
 
@@ -77,11 +77,11 @@ impl HttpCall for v1::UpdateGenerateRootRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let mut fields = root_fields(answer.status);
-        fields["complete"] = answer.complete.into();
-        fields["encoded_root_token"] = answer.encoded_token.clone().into();
-        fields["encoded_token"] = answer.encoded_token.into();
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let mut fields = root_fields(response.status);
+        fields["complete"] = response.complete.into();
+        fields["encoded_root_token"] = response.encoded_token.clone().into();
+        fields["encoded_token"] = response.encoded_token.into();
         reply(fields, input)
     }
 }

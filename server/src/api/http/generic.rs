@@ -15,7 +15,7 @@ use tonic::{Code, Extensions, Status, body::Body, metadata::MetadataMap};
 use super::{
     Handler, dispatch,
     envelope::{Content, Reply},
-    route::{self, Found, LOGICAL, Operation},
+    route::{self, LOGICAL, Operation, RouteMatch},
 };
 use crate::{api::Services, error::Error, pipeline::ListWindow};
 
@@ -26,13 +26,13 @@ pub struct Page(pub ListWindow);
 
 /// The response to a generic call.
 #[derive(Default)]
-pub struct Answer {
+pub struct GenericResponse {
     /// The data as a JSON object, or empty if there is none.
     pub data: Vec<u8>,
     /// The names in a list.
     pub keys: Vec<String>,
     /// Whether the list has more names.
-    pub goes_on: bool,
+    pub has_more: bool,
     /// The lease's ID, whether it is renewable, and its TTL in seconds.
     pub lease: Option<(String, bool, i64)>,
     /// The token that was issued or renewed.
@@ -51,10 +51,10 @@ pub fn serves(operation: Operation, path: &str) -> bool {
         return false;
     }
     match route::find(operation, &format!("/v1/{path}")) {
-        Found::Route(entry, _) => {
+        RouteMatch::Route(entry, _) => {
             entry.route.pattern != LOGICAL && !matches!(entry.handler, Handler::Streamed(_))
         }
-        Found::OtherOperations | Found::Nothing => false,
+        RouteMatch::UnsupportedOperation | RouteMatch::NoRoute => false,
     }
 }
 
@@ -68,9 +68,9 @@ pub async fn serve(
     operation: Operation,
     path: &str,
     data: Vec<u8>,
-) -> Result<Answer, Status> {
+) -> Result<GenericResponse, Status> {
     let (method, query, body) = match operation {
-        Operation::Read => (Method::GET, query_of(&data)?, Vec::new()),
+        Operation::Read => (Method::GET, to_query(&data)?, Vec::new()),
         // No route here supports a recursive scan.
         Operation::List | Operation::Scan => {
             let list = Method::from_bytes(b"LIST")
@@ -82,12 +82,12 @@ pub async fn serve(
         Operation::Write | Operation::Head | Operation::Help => (Method::POST, String::new(), data),
     };
     let page = extensions.get::<Page>();
-    let is_behind_a_name = page.is_some_and(|Page(window)| window.after.is_some());
-    let uri = format!("/v1/{}{query}", encoded(path, b"/"));
+    let is_later_page = page.is_some_and(|Page(window)| window.after.is_some());
+    let uri = format!("/v1/{}{query}", percent_encode(path, b"/"));
     let request = Request::builder().method(method).uri(uri);
-    let whole = http_body_util::Full::new(Bytes::from(body));
+    let full_body = http_body_util::Full::new(Bytes::from(body));
     let mut request = request
-        .body(Body::new(whole))
+        .body(Body::new(full_body))
         .map_err(|_| Error::invalid_argument("path: not a valid URL path"))?;
     *request.headers_mut() = metadata.into_headers();
     let headers = request.headers_mut();
@@ -95,38 +95,44 @@ pub async fn serve(
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     *request.extensions_mut() = extensions;
     let reply = dispatch(Arc::clone(services), request).await?;
-    match answer_of(reply) {
+    match response_from_reply(reply) {
         // The remaining names were deleted after the previous page was read.
-        Err(error) if is_behind_a_name && error.code == Code::NotFound => Ok(Answer::default()),
-        answer => Ok(answer?),
+        Err(error) if is_later_page && error.code == Code::NotFound => {
+            Ok(GenericResponse::default())
+        }
+        response => Ok(response?),
     }
 }
 
 /// Converts the JSON parameters of a read to a query string.
-fn query_of(data: &[u8]) -> Result<String, Error> {
+fn to_query(data: &[u8]) -> Result<String, Error> {
     if data.trim_ascii().is_empty() {
         return Ok(String::new());
     }
-    let wrong =
+    let invalid =
         || Error::invalid_argument("data: read parameters must be a JSON object of strings");
     let Ok(Value::Object(fields)) = serde_json::from_slice(data) else {
-        return Err(wrong());
+        return Err(invalid());
     };
     let mut query = String::new();
     for (name, value) in &fields {
         let value = match value {
             Value::String(text) => text.clone(),
             Value::Bool(_) | Value::Number(_) => value.to_string(),
-            Value::Null | Value::Array(_) | Value::Object(_) => return Err(wrong()),
+            Value::Null | Value::Array(_) | Value::Object(_) => return Err(invalid()),
         };
         query.push(if query.is_empty() { '?' } else { '&' });
-        query.push_str(&format!("{}={}", encoded(name, b""), encoded(&value, b"")));
+        query.push_str(&format!(
+            "{}={}",
+            percent_encode(name, b""),
+            percent_encode(&value, b"")
+        ));
     }
     Ok(query)
 }
 
 /// Percent-encodes `text`, except for unreserved characters and those in `plain`.
-fn encoded(text: &str, plain: &[u8]) -> String {
+fn percent_encode(text: &str, plain: &[u8]) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {
@@ -140,54 +146,54 @@ fn encoded(text: &str, plain: &[u8]) -> String {
     out
 }
 
-fn answer_of(reply: Reply) -> Result<Answer, Error> {
-    let not_there = || Error::new(Code::NotFound, "NOT_FOUND", "no value found at this path");
+fn response_from_reply(reply: Reply) -> Result<GenericResponse, Error> {
+    let not_found = || Error::new(Code::NotFound, "NOT_FOUND", "no value found at this path");
     let (is_found, content) = reply.into_content();
-    let mut answer = match content {
-        Content::Nothing => Answer::default(),
+    let mut response = match content {
+        Content::Empty => GenericResponse::default(),
         Content::Enveloped(mut envelope) if is_found => {
-            let (goes_on, wrap_info) = (envelope.goes_on, envelope.wrap_info.take());
+            let (has_more, wrap_info) = (envelope.has_more, envelope.wrap_info.take());
             let (data, lease, auth, warnings) = envelope.into_parts();
-            Answer {
+            GenericResponse {
                 data,
                 lease: lease.filter(|(id, ..)| !id.is_empty()),
-                auth: auth_of(&auth),
+                auth: parse_auth(&auth),
                 wrap_info,
                 warnings,
                 keys: Vec::new(),
-                goes_on,
+                has_more,
             }
         }
-        Content::Bare(mut value) if value.get("errors").is_none() => Answer {
+        Content::Bare(mut value) if value.get("errors").is_none() => GenericResponse {
             warnings: value
                 .as_object_mut()
                 .and_then(|body| serde_json::from_value(body.remove("warnings")?).ok())
                 .unwrap_or_default(),
             data: value.to_string().into_bytes(),
-            ..Answer::default()
+            ..GenericResponse::default()
         },
-        Content::Plain(text, _) => Answer {
+        Content::Plain(text, _) => GenericResponse {
             data: serde_json::json!({ "text": text }).to_string().into_bytes(),
-            ..Answer::default()
+            ..GenericResponse::default()
         },
-        Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => return Err(not_there()),
+        Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => return Err(not_found()),
     };
-    if let Ok(Value::Object(mut data)) = serde_json::from_slice(&answer.data)
+    if let Ok(Value::Object(mut data)) = serde_json::from_slice(&response.data)
         && let Some(Value::Array(keys)) = data.remove("keys")
     {
         let keys = keys.into_iter().filter_map(|key| match key {
             Value::String(key) => Some(key),
             _ => None,
         });
-        answer.keys = keys.collect();
+        response.keys = keys.collect();
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Parses an envelope's `auth` object, if there is one.
-fn auth_of(auth: &Value) -> Option<v1::Auth> {
+fn parse_auth(auth: &Value) -> Option<v1::Auth> {
     let text = |name: &str| auth[name].as_str().unwrap_or_default().to_owned();
-    let texts = |value: &Value| {
+    let strings = |value: &Value| {
         let items = value.as_array().into_iter().flatten();
         items
             .filter_map(|item| item.as_str().map(str::to_owned))
@@ -199,7 +205,7 @@ fn auth_of(auth: &Value) -> Option<v1::Auth> {
     auth.is_object().then(|| v1::Auth {
         client_token: text("client_token"),
         accessor: text("accessor"),
-        policies: texts(&auth["token_policies"]),
+        policies: strings(&auth["token_policies"]),
         meta: auth["metadata"]
             .as_object()
             .into_iter()
@@ -222,7 +228,7 @@ fn auth_of(auth: &Value) -> Option<v1::Auth> {
         },
         warnings: Vec::new(),
         entity_id: text("entity_id"),
-        identity_policies: texts(&auth["identity_policies"]),
+        identity_policies: strings(&auth["identity_policies"]),
     })
 }
 
@@ -231,8 +237,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_has_a_route_is_served() {
-        for (operation, path, wanted) in [
+    fn only_paths_with_a_route_are_served() {
+        for (operation, path, expected) in [
             (Operation::Read, "sys/mounts", true),
             (Operation::List, "sys/policies/acl", true),
             (Operation::List, "sys/policies/acl/", true),
@@ -244,16 +250,16 @@ mod tests {
             (Operation::Read, "secret/a", false),
             (Operation::Read, "system/mounts", false),
         ] {
-            assert_eq!(serves(operation, path), wanted, "{operation:?} {path}");
+            assert_eq!(serves(operation, path), expected, "{operation:?} {path}");
         }
     }
 
     #[test]
     fn parameters_and_paths_are_encoded() {
-        assert_eq!(encoded("a b/ü%", b"/"), "a%20b/%C3%BC%25");
-        let query = query_of(br#"{"a&b":"c=d","n":1}"#).ok().unwrap();
+        assert_eq!(percent_encode("a b/ü%", b"/"), "a%20b/%C3%BC%25");
+        let query = to_query(br#"{"a&b":"c=d","n":1}"#).ok().unwrap();
         assert_eq!(query, "?a%26b=c%3Dd&n=1");
-        assert_eq!(query_of(b" ").ok().unwrap(), "");
-        assert!(query_of(br#"{"a":[]}"#).is_err() && query_of(b"[]").is_err());
+        assert_eq!(to_query(b" ").ok().unwrap(), "");
+        assert!(to_query(br#"{"a":[]}"#).is_err() && to_query(b"[]").is_err());
     }
 }

@@ -43,9 +43,13 @@ fn target(input: &Input) -> i32 {
 
 /// Formats a response with or without the envelope, depending on the route.
 pub fn reply(fields: Value, input: &Input) -> Reply {
-    let of_today = ["/v1/sys/rotate/", "/v1/sys/generate-root-token/"];
+    let enveloped_prefixes = ["/v1/sys/rotate/", "/v1/sys/generate-root-token/"];
     match fields {
-        Value::Object(fields) if of_today.iter().any(|path| input.pattern.starts_with(path)) => {
+        Value::Object(fields)
+            if enveloped_prefixes
+                .iter()
+                .any(|path| input.pattern.starts_with(path)) =>
+        {
             Reply::data_and_fields(fields)
         }
         fields => Reply::bare(StatusCode::OK, fields),
@@ -67,12 +71,12 @@ pub fn share(fields: &mut Fields) -> Result<Vec<u8>, Error> {
 /// Takes a list of OpenPGP public keys. Each entry is an armored key, or comma-separated keys in
 /// base64.
 pub fn pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>, Error> {
-    let given = fields.texts(name)?;
-    let keys = given.iter().flat_map(|text| {
+    let entries = fields.texts(name)?;
+    let keys = entries.iter().flat_map(|text| {
         let armored = text.trim_start().starts_with(ARMOR);
         text.split(move |c| c == ',' && !armored)
     });
-    keys.map(|key| pgp_key_of(key, name)).collect()
+    keys.map(|key| decode_pgp_key(key, name)).collect()
 }
 
 /// Takes one OpenPGP public key, which is empty if the field is absent.
@@ -80,11 +84,11 @@ pub fn pgp_key(fields: &mut Fields, name: &'static str) -> Result<Vec<u8>, Error
     let key = fields.text(name)?;
     match key.is_empty() {
         true => Ok(Vec::new()),
-        false => pgp_key_of(&key, name),
+        false => decode_pgp_key(&key, name),
     }
 }
 
-fn pgp_key_of(text: &str, name: &str) -> Result<Vec<u8>, Error> {
+fn decode_pgp_key(text: &str, name: &str) -> Result<Vec<u8>, Error> {
     let text = text.trim();
     if text.starts_with(ARMOR) {
         return Ok(text.as_bytes().to_vec());
@@ -100,7 +104,7 @@ fn pgp_key_of(text: &str, name: &str) -> Result<Vec<u8>, Error> {
 pub fn nonce(input: &mut Input) -> Result<String, Error> {
     let nonce = input.fields.handle("nonce")?;
     Ok(match input.query.get("nonce") {
-        Some(asked) if nonce.is_empty() => asked.to_owned(),
+        Some(from_query) if nonce.is_empty() => from_query.to_owned(),
         _ => nonce,
     })
 }
@@ -127,7 +131,7 @@ fn fingerprints(status: &v1::RekeyStatus) -> Option<&[String]> {
     (!fingerprints.is_empty()).then_some(fingerprints)
 }
 
-fn proof_fields(status: Option<v1::RekeyVerificationStatus>) -> Value {
+fn verification_fields(status: Option<v1::RekeyVerificationStatus>) -> Value {
     let status = status.unwrap_or_default();
     json!({
         "started": status.started,
@@ -165,8 +169,8 @@ impl HttpCall for v1::StartRekeyRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        reply(rekey_fields(answer.status), input)
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        reply(rekey_fields(response.status), input)
     }
 }
 
@@ -179,8 +183,8 @@ impl HttpCall for v1::GetRekeyRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        reply(rekey_fields(answer.status), input)
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        reply(rekey_fields(response.status), input)
     }
 }
 
@@ -195,13 +199,13 @@ impl HttpCall for v1::UpdateRekeyRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        if !answer.complete {
-            return reply(rekey_fields(answer.status), input);
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        if !response.complete {
+            return reply(rekey_fields(response.status), input);
         }
-        let status = answer.status.unwrap_or_default();
-        let hex: Vec<String> = answer.shares.iter().map(hex::encode).collect();
-        let base64: Vec<String> = answer.shares.iter().map(|s| STANDARD.encode(s)).collect();
+        let status = response.status.unwrap_or_default();
+        let hex: Vec<String> = response.shares.iter().map(hex::encode).collect();
+        let base64: Vec<String> = response.shares.iter().map(|s| STANDARD.encode(s)).collect();
         let mut fields = json!({
             "nonce": status.nonce,
             "complete": true,
@@ -212,7 +216,7 @@ impl HttpCall for v1::UpdateRekeyRequest {
             "verification_required": status.verification_required,
             "verification_nonce": status.verification_nonce,
         });
-        if answer.in_doubt {
+        if response.in_doubt {
             fields["in_doubt"] = true.into();
         }
         reply(fields, input)
@@ -239,8 +243,8 @@ impl HttpCall for v1::GetRekeyVerificationRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        reply(proof_fields(answer.status), input)
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        reply(verification_fields(response.status), input)
     }
 }
 
@@ -255,11 +259,11 @@ impl HttpCall for v1::VerifyRekeyRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        if !answer.complete {
-            return reply(proof_fields(answer.status), input);
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        if !response.complete {
+            return reply(verification_fields(response.status), input);
         }
-        let nonce = answer.status.unwrap_or_default().nonce;
+        let nonce = response.status.unwrap_or_default().nonce;
         reply(json!({ "nonce": nonce, "complete": true }), input)
     }
 }
@@ -274,8 +278,8 @@ impl HttpCall for v1::ResetRekeyVerificationRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        reply(proof_fields(answer.status), input)
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        reply(verification_fields(response.status), input)
     }
 }
 
@@ -294,7 +298,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
     }
 
     /// Groups the shares by fingerprint, because one person may hold several.
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let (mut hex, mut base64) = (Map::new(), Map::new());
         let add = |to: &mut Map<String, Value>, fingerprint: &str, text: String| {
             let shares = to.entry(fingerprint).or_insert_with(|| json!([]));
@@ -302,7 +306,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
                 shares.push(text.into());
             }
         };
-        for share in &answer.shares {
+        for share in &response.shares {
             add(
                 &mut hex,
                 &share.pgp_fingerprint,
@@ -314,7 +318,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
                 STANDARD.encode(&share.message),
             );
         }
-        let fields = json!({ "nonce": answer.nonce, "keys": hex, "keys_base64": base64 });
+        let fields = json!({ "nonce": response.nonce, "keys": hex, "keys_base64": base64 });
         reply(fields, input)
     }
 }

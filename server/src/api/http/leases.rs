@@ -14,7 +14,7 @@ use super::{
     route::{Route, list, read, write},
     seconds, time, unsupported,
 };
-use crate::{error::Error, operations::child};
+use crate::{error::Error, operations::direct_child};
 
 const FORCE: &str = "/v1/sys/leases/revoke-force/{prefix...}";
 const ALL: &str = "/v1/sys/leases";
@@ -34,9 +34,14 @@ impl HttpCall for v1::GrantLeaseRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let duration = seconds(answer.lease_duration.as_ref());
-        Reply::lease(answer.lease_id, duration, answer.renewable, answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let duration = seconds(response.lease_duration.as_ref());
+        Reply::lease(
+            response.lease_id,
+            duration,
+            response.renewable,
+            response.warnings,
+        )
     }
 }
 
@@ -48,12 +53,12 @@ impl HttpCall for v1::LookupLeaseRequest {
         Ok(Self { lease_id })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        shown(answer.lease)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        lease_reply(response.lease)
     }
 }
 
-fn shown(lease: Option<v1::LeaseInfo>) -> Reply {
+fn lease_reply(lease: Option<v1::LeaseInfo>) -> Reply {
     let lease = lease.unwrap_or_default();
     let path = lease.lease_id.rsplit_once('/').map(|(path, _)| path);
     let mut data = json!({
@@ -79,8 +84,8 @@ impl HttpCall for v1::ReadLeasePayloadRequest {
         Ok(Self { lease_id })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        shown(answer.lease)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        lease_reply(response.lease)
     }
 }
 
@@ -98,9 +103,14 @@ impl HttpCall for v1::RenewLeaseRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let duration = seconds(answer.lease_duration.as_ref());
-        Reply::lease(answer.lease_id, duration, answer.renewable, answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let duration = seconds(response.lease_duration.as_ref());
+        Reply::lease(
+            response.lease_id,
+            duration,
+            response.renewable,
+            response.warnings,
+        )
     }
 }
 
@@ -128,8 +138,8 @@ impl HttpCall for v1::RevokeLeaseRequest {
         })
     }
 
-    fn to_reply(_answer: Self::Answer, input: &Input) -> Reply {
-        revoked(input)
+    fn to_reply(_response: Self::Answer, input: &Input) -> Reply {
+        revocation_reply(input)
     }
 }
 
@@ -150,16 +160,16 @@ impl HttpCall for v1::RevokePrefixRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        revoked(input).with_warnings(answer.warnings)
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        revocation_reply(input).with_warnings(response.warnings)
     }
 }
 
 /// Returns 202 if the client asked not to wait, and otherwise 204.
-fn revoked(input: &Input) -> Reply {
+fn revocation_reply(input: &Input) -> Reply {
     match input.is_async {
-        true => Reply::started(Vec::new()),
-        false => Reply::done(),
+        true => Reply::accepted(Vec::new()),
+        false => Reply::no_content(),
     }
 }
 
@@ -191,9 +201,9 @@ impl HttpCall for v1::ListLeasesRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         if input.pattern == ALL {
-            let ids = answer
+            let ids = response
                 .leases
                 .iter()
                 .map(|lease| json!({ "lease_id": lease.lease_id, "error": lease.problem }));
@@ -201,9 +211,9 @@ impl HttpCall for v1::ListLeasesRequest {
             return Reply::data(json!({ "lease_count": leases.len(), "leases": leases }));
         }
         let prefix = input.capture().unwrap_or_default();
-        let ids = answer.leases.iter().map(|lease| lease.lease_id.as_str());
-        let below = ids.filter_map(|id| child(prefix, id));
-        Reply::list(below, &input.window, answer.warnings)
+        let ids = response.leases.iter().map(|lease| lease.lease_id.as_str());
+        let children = ids.filter_map(|id| direct_child(prefix, id));
+        Reply::list(children, &input.window, response.warnings)
     }
 }
 
@@ -232,13 +242,13 @@ impl HttpCall for v1::CountLeasesRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let counts = answer
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let counts = response
             .groups
             .into_iter()
             .map(|group| (group.key, group.count.into()));
         let counts: Map<String, Value> = counts.collect();
-        Reply::data(json!({ "lease_count": answer.count, "counts": counts }))
-            .with_warnings(answer.warnings)
+        Reply::data(json!({ "lease_count": response.count, "counts": counts }))
+            .with_warnings(response.warnings)
     }
 }

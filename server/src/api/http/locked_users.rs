@@ -27,25 +27,25 @@ impl HttpCall for v1::ListLockedUsersRequest {
     }
 
     /// Sorts the auth methods by their number of locked users, in descending order.
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let mut methods = BTreeMap::<String, Vec<String>>::new();
         // Include a requested auth method even if it has no locked users.
-        let asked = input.query.get(MOUNT_ACCESSOR);
-        if let Some(asked) = asked.filter(|asked| !asked.is_empty()) {
-            methods.insert(asked.to_owned(), Vec::new());
+        let requested = input.query.get(MOUNT_ACCESSOR);
+        if let Some(requested) = requested.filter(|requested| !requested.is_empty()) {
+            methods.insert(requested.to_owned(), Vec::new());
         }
-        let total = answer.users.len();
-        for user in answer.users {
+        let total = response.users.len();
+        for user in response.users {
             let names = methods.entry(user.mount_accessor).or_default();
             names.push(user.alias_identifier);
         }
         let mut methods: Vec<_> = methods.into_iter().collect();
         methods.sort_by_key(|(_, names)| Reverse(names.len()));
-        let shown = |(accessor, mut names): (String, Vec<String>)| {
+        let to_json = |(accessor, mut names): (String, Vec<String>)| {
             names.sort();
             json!({ MOUNT_ACCESSOR: accessor, "counts": names.len(), "alias_identifiers": names })
         };
-        let methods: Vec<Value> = methods.into_iter().map(shown).collect();
+        let methods: Vec<Value> = methods.into_iter().map(to_json).collect();
         Reply::data(json!({
             "by_namespace": [{
                 "namespace_id": "root",

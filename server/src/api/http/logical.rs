@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::{
     HttpCall,
-    body::{Input, OPERATION_PARAMETERS, Pairs, json_text},
+    body::{Input, OPERATION_PARAMETERS, QueryParams, json_text},
     envelope::Reply,
     route::{LOGICAL, Route, delete, list, patch, read, scan, write},
     seconds, token, unsupported,
@@ -28,7 +28,7 @@ fn path(input: &Input) -> String {
 }
 
 /// Converts a read's query parameters to a JSON object. A repeated parameter becomes an array.
-pub fn parameters(query: &Pairs) -> Vec<u8> {
+pub fn parameters(query: &QueryParams) -> Vec<u8> {
     let mut fields: Map<String, Value> = Map::new();
     for (name, value) in query
         .iter()
@@ -64,13 +64,13 @@ impl HttpCall for v1::ReadRequest {
         })
     }
 
-    fn to_reply(mut answer: Self::Answer, _input: &Input) -> Reply {
-        let data = std::mem::take(&mut answer.data);
-        let after = seconds(answer.lease_duration.as_ref());
-        let lease = std::mem::take(&mut answer.lease_id);
-        let reply = Reply::text(data, after, std::mem::take(&mut answer.warnings));
-        let reply = reply.on_lease(lease, answer.renewable);
-        match answer.deleted {
+    fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
+        let data = std::mem::take(&mut response.data);
+        let ttl_seconds = seconds(response.lease_duration.as_ref());
+        let lease = std::mem::take(&mut response.lease_id);
+        let reply = Reply::text(data, ttl_seconds, std::mem::take(&mut response.warnings));
+        let reply = reply.with_lease(lease, response.renewable);
+        match response.deleted {
             true => reply.not_found(),
             false => reply,
         }
@@ -98,12 +98,12 @@ impl HttpCall for v1::ListRequest {
         })
     }
 
-    fn to_reply(mut answer: Self::Answer, input: &Input) -> Reply {
-        if is_cubbyhole(&path(input)) && input.query.window().is_ok_and(|part| !part.is_all()) {
+    fn to_reply(mut response: Self::Answer, input: &Input) -> Reply {
+        if is_cubbyhole(&path(input)) && input.query.window().is_ok_and(|window| !window.is_all()) {
             let warning = "after and limit are ignored for cubbyhole lists";
-            answer.warnings.push(warning.to_owned());
+            response.warnings.push(warning.to_owned());
         }
-        Reply::list(answer.keys, &input.window, answer.warnings)
+        Reply::list(response.keys, &input.window, response.warnings)
     }
 }
 
@@ -120,19 +120,19 @@ impl HttpCall for v1::ScanRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        match answer.keys.is_empty() {
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        match response.keys.is_empty() {
             // As in Vault and OpenBao, an empty scan is a 200, although an empty list is a 404.
             true => Reply::data(json!({})),
-            false => Reply::list(answer.keys, &input.window, answer.warnings),
+            false => Reply::list(response.keys, &input.window, response.warnings),
         }
     }
 }
 
 /// Returns the reply to a write, which has no body unless there are data or warnings.
-fn written(data: Vec<u8>, warnings: Vec<String>) -> Reply {
+fn write_reply(data: Vec<u8>, warnings: Vec<String>) -> Reply {
     match data.is_empty() {
-        true => Reply::done_with(warnings),
+        true => Reply::no_content_or_warnings(warnings),
         false => Reply::text(data, 0, warnings),
     }
 }
@@ -149,20 +149,20 @@ impl HttpCall for v1::WriteRequest {
         })
     }
 
-    fn to_reply(mut answer: Self::Answer, _input: &Input) -> Reply {
-        let warnings = std::mem::take(&mut answer.warnings);
-        if let Some(auth) = answer.auth.take() {
+    fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
+        let warnings = std::mem::take(&mut response.warnings);
+        if let Some(auth) = response.auth.take() {
             return token::login(auth, warnings);
         }
-        if !answer.lease_id.is_empty() {
-            let life = seconds(answer.lease_duration.as_ref());
-            let reply = Reply::text(std::mem::take(&mut answer.data), life, warnings);
-            return reply.on_lease(std::mem::take(&mut answer.lease_id), answer.renewable);
+        if !response.lease_id.is_empty() {
+            let ttl_seconds = seconds(response.lease_duration.as_ref());
+            let reply = Reply::text(std::mem::take(&mut response.data), ttl_seconds, warnings);
+            return reply.with_lease(std::mem::take(&mut response.lease_id), response.renewable);
         }
-        let reply = written(std::mem::take(&mut answer.data), warnings);
-        let status = u16::try_from(answer.partial_status).unwrap_or_default();
+        let reply = write_reply(std::mem::take(&mut response.data), warnings);
+        let status = u16::try_from(response.partial_status).unwrap_or_default();
         match StatusCode::from_u16(status) {
-            Ok(status) => reply.in_part(status),
+            Ok(status) => reply.with_status(status),
             // The status is 0 if no batch item failed.
             Err(_) => reply,
         }
@@ -174,9 +174,15 @@ impl HttpCall for v1::PatchRequest {
     const TAKES_BYTES: bool = true;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let kind = input.content_type.as_ref().map(|kind| kind.as_bytes());
-        let kind = kind.and_then(|kind| kind.split(|byte| *byte == b';').next());
-        let is_patch = kind.is_some_and(|kind| kind.trim_ascii().eq_ignore_ascii_case(MERGE_PATCH));
+        let content_type = input
+            .content_type
+            .as_ref()
+            .map(|content_type| content_type.as_bytes());
+        let content_type =
+            content_type.and_then(|content_type| content_type.split(|byte| *byte == b';').next());
+        let is_patch = content_type.is_some_and(|content_type| {
+            content_type.trim_ascii().eq_ignore_ascii_case(MERGE_PATCH)
+        });
         if !is_patch {
             let message = "a PATCH request must have the content type application/merge-patch+json";
             let reason = "UNSUPPORTED_MEDIA_TYPE";
@@ -189,9 +195,9 @@ impl HttpCall for v1::PatchRequest {
         })
     }
 
-    fn to_reply(mut answer: Self::Answer, _input: &Input) -> Reply {
-        let data = std::mem::take(&mut answer.data);
-        written(data, std::mem::take(&mut answer.warnings))
+    fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
+        let data = std::mem::take(&mut response.data);
+        write_reply(data, std::mem::take(&mut response.warnings))
     }
 }
 
@@ -202,8 +208,8 @@ impl HttpCall for v1::DeleteRequest {
         Ok(Self { path: path(input) })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::done_with(answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::no_content_or_warnings(response.warnings)
     }
 }
 
@@ -212,15 +218,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_are_texts_and_lists_of_them() {
-        for (query, wanted) in [
+    fn query_parameters_become_strings_and_arrays() {
+        for (query, expected) in [
             ("", ""),
             ("list=false&scan=false", ""),
             ("version=2", r#"{"version":"2"}"#),
             ("a=1&b=%22&a=2&a=3", r#"{"a":["1","2","3"],"b":"\""}"#),
         ] {
-            let query = Pairs::of_query(query).ok().unwrap();
-            assert_eq!(parameters(&query), wanted.as_bytes());
+            let query = QueryParams::from_query(query).ok().unwrap();
+            assert_eq!(parameters(&query), expected.as_bytes());
         }
     }
 }

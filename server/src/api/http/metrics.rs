@@ -24,10 +24,10 @@ impl HttpCall for v1::GetMetricsRequest {
         }
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         match input.query.get("format") {
-            Some("prometheus") => Reply::plain(answer.text, OPEN_METRICS),
-            _ => Reply::bare(http::StatusCode::OK, summary(&answer.text)),
+            Some("prometheus") => Reply::plain(response.text, OPEN_METRICS),
+            _ => Reply::bare(http::StatusCode::OK, summary(&response.text)),
         }
     }
 }

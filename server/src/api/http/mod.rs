@@ -42,22 +42,22 @@ use tenure_edge::listen::RequestId;
 use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 
 use self::{
-    binding::{Handler, HttpBinding, HttpCall, Replying},
-    body::{Fields, Input, Pairs},
-    caller::Caller,
+    binding::{Handler, HttpBinding, HttpCall, ReplyFuture},
+    body::{Fields, Input, QueryParams},
+    caller::HttpCaller,
     envelope::Reply,
-    error::refused,
-    route::Found,
+    error::error_reply,
+    route::RouteMatch,
     values::{null_if_empty, num_uses, seconds, time},
 };
 pub use self::{
-    error::refusal_reply,
+    error::error_response,
     route::{Operation, pattern_of, patterns},
     wrapping::render,
 };
 use super::Services;
 use crate::{
-    audit::Incoming,
+    audit::IncomingRequest,
     error::Error,
     operations::Refused,
     pipeline::{CallOptions, ListWindow, RawParameters},
@@ -69,67 +69,69 @@ const REQUEST_ID_HEADER: &str = "x-tenure-request-id";
 /// Parses a request, executes it through the pipeline and formats the response.
 async fn serve(
     services: &Services,
-    caller: &Caller,
+    caller: &HttpCaller,
     mut input: Input,
-    spoken: HttpBinding,
+    binding: HttpBinding,
 ) -> Result<Reply, Status> {
     let pipeline = &services.pipeline;
     let parsed =
-        (spoken.read)(&mut input).and_then(|call| Ok((call, input.review(spoken.unsupported)?)));
+        (binding.parse)(&mut input).and_then(|call| Ok((call, input.review(binding.unsupported)?)));
     let (call, warnings) = match parsed {
         Ok(parsed) => parsed,
         // A caller that needs no token for this call may see the parse error directly.
         Err(error)
-            if caller.allows_unauthenticated(spoken.unauthenticated)
+            if caller.allows_unauthenticated(binding.unauthenticated)
                 && !pipeline.state.keys.is_sealed() =>
         {
             return Err(error.into());
         }
-        Err(error) => return refuse(services, caller, Refused::with(&error)).await,
+        Err(error) => return reject(services, caller, Refused::from_error(&error)).await,
     };
     let options = caller.options(input.window.clone());
-    let answer = pipeline.call(caller.request(call), options).await?;
-    let (headers, answer, _) = answer.into_parts();
-    let mut reply = match answer.wrap_info() {
+    let response = pipeline.call(caller.request(call), options).await?;
+    let (headers, response, _) = response.into_parts();
+    let mut reply = match response.wrap_info() {
         Some(info) => Reply::wrapped(info.clone()),
-        None => (spoken.reply)(answer, &input)?,
+        None => (binding.reply)(response, &input)?,
     };
     reply.add_rate_limits(&headers);
     Ok(reply.with_warnings(warnings))
 }
 
 /// Rejects a request through the pipeline, so that the caller is authenticated first.
-async fn refuse(services: &Services, caller: &Caller, call: Refused) -> Result<Reply, Status> {
-    let call = caller.refused(call);
+async fn reject(services: &Services, caller: &HttpCaller, call: Refused) -> Result<Reply, Status> {
+    let call = caller.rejected_request(call);
     services.pipeline.call(call, CallOptions::default()).await?;
     Err(Error::internal("a rejected request unexpectedly succeeded").into())
 }
 
 /// Handles one HTTP request.
-pub async fn answer(services: Arc<Services>, request: Request<Body>) -> Response<Body> {
+pub async fn handle_request(services: Arc<Services>, request: Request<Body>) -> Response<Body> {
     let id = request.extensions().get::<RequestId>().copied();
     let is_head = request.method() == Method::HEAD;
     let pattern = pattern_of(request.uri().path());
     let uri = request.uri().clone();
     let reply = match dispatch(Arc::clone(&services), request).await {
         Ok(reply) => reply,
-        Err(status) => match error::is_elsewhere(&status).then(|| elsewhere(&services, &uri)) {
-            Some(Some(reply)) => reply,
-            _ => refused(&status, pattern),
-        },
+        Err(status) => {
+            match error::needs_redirect(&status).then(|| redirect_to_active(&services, &uri)) {
+                Some(Some(reply)) => reply,
+                _ => error_reply(&status, pattern),
+            }
+        }
     };
     let reply = if is_head { reply.without_body() } else { reply };
     reply.into_response(id)
 }
 
 /// Redirects a request that may not be forwarded to the active node, if one is known.
-fn elsewhere(services: &Services, uri: &Uri) -> Option<Reply> {
+fn redirect_to_active(services: &Services, uri: &Uri) -> Option<Reply> {
     let members = services.pipeline.state.node.status()?.members;
     let active = members.into_iter().find(|known| known.leader)?;
     let base = active.member.api_address;
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let location = [base.trim_end_matches('/'), path].concat();
-    HeaderValue::from_str(&location).ok().map(Reply::elsewhere)
+    HeaderValue::from_str(&location).ok().map(Reply::redirect)
 }
 
 /// Returns the redirect location for a path with consecutive slashes.
@@ -154,9 +156,9 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     if let Some(location) = with_single_slashes(uri) {
         // Drain the body first, for the reason given below.
         drop(body::read(body).await);
-        return Ok(Reply::elsewhere(location));
+        return Ok(Reply::redirect(location));
     }
-    if !route::is_ours(uri.path()) {
+    if !route::is_api_path(uri.path()) {
         let (status, code) = (StatusCode::NOT_FOUND, Code::NotFound);
         return Ok(Reply::error(
             status,
@@ -164,19 +166,19 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
             "unknown path: the API is served under /v1",
         ));
     }
-    let query = Pairs::of_query(uri.query().unwrap_or_default())?;
+    let query = QueryParams::from_query(uri.query().unwrap_or_default())?;
     let Some(operation) = route::operation(&parts.method, |name| query.is_true(name)) else {
-        return Ok(no_such_verb(&parts.method));
+        return Ok(unsupported_method(&parts.method));
     };
     let path = route::canonical(uri.path())?;
-    other_namespace(&parts.headers)?;
-    let mut caller = Caller {
+    check_namespace(&parts.headers)?;
+    let mut caller = HttpCaller {
         metadata: MetadataMap::from_headers(parts.headers.clone()),
         extensions: parts.extensions,
         path: path.strip_prefix("/v1/").unwrap_or(&path).to_owned(),
         raw_parameters: None,
     };
-    if let Found::Route(entry, _) = route::find(operation, &path)
+    if let RouteMatch::Route(entry, _) = route::find(operation, &path)
         && let Handler::Streamed(handler) = entry.handler
     {
         return handler(services, caller, body).await;
@@ -189,17 +191,17 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     };
     if operation == Operation::Write && path.ends_with('/') {
         let error = Error::invalid_argument("cannot write to a path that ends in a slash");
-        return refuse(&services, &caller, Refused::with(&error)).await;
+        return reject(&services, &caller, Refused::from_error(&error)).await;
     }
     let (entry, captures) = match route::find(operation, &path) {
-        Found::Route(entry, captures) => (entry, captures),
-        Found::OtherOperations if operation == Operation::Head => {
-            return Ok(no_such_verb(&parts.method));
+        RouteMatch::Route(entry, captures) => (entry, captures),
+        RouteMatch::UnsupportedOperation if operation == Operation::Head => {
+            return Ok(unsupported_method(&parts.method));
         }
-        Found::OtherOperations => {
-            return refuse(&services, &caller, Refused::unsupported_operation()).await;
+        RouteMatch::UnsupportedOperation => {
+            return reject(&services, &caller, Refused::unsupported_operation()).await;
         }
-        Found::Nothing => return refuse(&services, &caller, Refused::no_route()).await,
+        RouteMatch::NoRoute => return reject(&services, &caller, Refused::no_route()).await,
     };
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
     let request_id = parts.headers.get(REQUEST_ID_HEADER);
@@ -219,12 +221,12 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         }
     };
     caller.raw_parameters = match entry.handler {
-        Handler::Call(spoken) if spoken.takes_bytes => None,
+        Handler::Call(binding) if binding.takes_bytes => None,
         // A malformed body is reported below.
         _ => Some(RawParameters(raw_parameters.unwrap_or_default())),
     };
     let fields = match entry.handler {
-        Handler::Call(spoken) if spoken.takes_bytes => Ok(Fields::default()),
+        Handler::Call(binding) if binding.takes_bytes => Ok(Fields::default()),
         // A DELETE needs no body, so one that cannot be parsed is not an error.
         _ if operation == Operation::Delete => {
             Ok(body::fields(content_type.as_ref(), &bytes).unwrap_or_default())
@@ -244,25 +246,25 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         request_id: request_id.clone(),
     };
     match (entry.handler, fields) {
-        (Handler::Open(handler), fields) => {
+        (Handler::Unauthenticated(handler), fields) => {
             if operation == Operation::Write {
                 let path = entry.route.pattern.trim_start_matches("/v1/");
-                Incoming::begin(&caller.extensions, &services.pipeline.audit, path).await;
+                IncomingRequest::begin(&caller.extensions, &services.pipeline.audit, path).await;
             }
             handler(services, caller.clone(), input(fields?)).await
         }
-        (Handler::Call(spoken), Ok(fields)) => {
-            serve(&services, &caller, input(fields), spoken).await
+        (Handler::Call(binding), Ok(fields)) => {
+            serve(&services, &caller, input(fields), binding).await
         }
         // Unreachable in practice: streamed routes were served above.
         (Handler::Streamed(_), Ok(_)) => {
-            refuse(&services, &caller, Refused::unsupported_operation()).await
+            reject(&services, &caller, Refused::unsupported_operation()).await
         }
-        (_, Err(error)) => refuse(&services, &caller, Refused::with(&error)).await,
+        (_, Err(error)) => reject(&services, &caller, Refused::from_error(&error)).await,
     }
 }
 
-fn no_such_verb(verb: &Method) -> Reply {
+fn unsupported_method(verb: &Method) -> Reply {
     let (status, message) = match verb.as_str() {
         // Vault and OpenBao also return 400 while CORS is disabled.
         "OPTIONS" => (StatusCode::BAD_REQUEST, "CORS is not supported"),
@@ -272,14 +274,14 @@ fn no_such_verb(verb: &Method) -> Reply {
 }
 
 /// Rejects any namespace other than `root`, so that a request is never served from the wrong one.
-fn other_namespace(headers: &HeaderMap) -> Result<(), Error> {
-    let mut asked = headers.get_all("x-vault-namespace").iter();
+fn check_namespace(headers: &HeaderMap) -> Result<(), Error> {
+    let mut namespaces = headers.get_all("x-vault-namespace").iter();
     let is_root = |name: &HeaderValue| {
         let name = name.to_str().ok();
         let name = name.map(|name| name.trim_matches(|edge| matches!(edge, '/' | ' ')));
         matches!(name, Some("" | "root"))
     };
-    if asked.all(is_root) {
+    if namespaces.all(is_root) {
         return Ok(());
     }
     let message = "only the root namespace is supported; remove the X-Vault-Namespace header";

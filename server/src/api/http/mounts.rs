@@ -29,9 +29,9 @@ const TUNE: &str = "/v1/sys/mounts/{path...}/tune";
 const AUTHS: &str = "/v1/sys/auth";
 const AUTH: &str = "/v1/sys/auth/{path...}";
 const AUTH_TUNE: &str = "/v1/sys/auth/{path...}/tune";
-const VISIBLE: &str = "/v1/sys/internal/ui/mounts";
-const ANSWERING: &str = "/v1/sys/internal/ui/mounts/{path...}";
-const MOVE: &str = "/v1/sys/remount/status/{id}";
+const VISIBLE_MOUNTS: &str = "/v1/sys/internal/ui/mounts";
+const MOUNT_FOR_PATH: &str = "/v1/sys/internal/ui/mounts/{path...}";
+const REMOUNT_STATUS: &str = "/v1/sys/remount/status/{id}";
 
 /// Returns whether a mount path belongs to an auth method.
 fn is_auth(path: &str) -> bool {
@@ -48,7 +48,7 @@ fn path(input: &Input) -> String {
 }
 
 /// Takes a TTL field; `None` if it is absent or empty. As in Vault and OpenBao, "system" means 0.
-fn lifetime(fields: &mut Fields, name: &'static str) -> Result<Option<Duration>, Error> {
+fn take_ttl(fields: &mut Fields, name: &'static str) -> Result<Option<Duration>, Error> {
     match fields.take_text(name, "system") {
         true => Ok(Some(Duration::default())),
         false => Ok(fields.duration(name)?),
@@ -66,15 +66,15 @@ fn audit_keys(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Aud
 }
 
 /// Returns the settings that Vault and OpenBao include only when they are not empty.
-fn optional_settings(found: &v1::MountInfo) -> impl Iterator<Item = (&'static str, Value)> {
+fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static str, Value)> {
     let lists = [
-        (AUDIT_REQUEST, &found.audit_non_hmac_request_keys),
-        (AUDIT_RESPONSE, &found.audit_non_hmac_response_keys),
-        (REQUEST_HEADERS, &found.passthrough_request_headers),
-        (RESPONSE_HEADERS, &found.allowed_response_headers),
+        (AUDIT_REQUEST, &mount.audit_non_hmac_request_keys),
+        (AUDIT_RESPONSE, &mount.audit_non_hmac_response_keys),
+        (REQUEST_HEADERS, &mount.passthrough_request_headers),
+        (RESPONSE_HEADERS, &mount.allowed_response_headers),
     ];
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
-    let visibility = Some(&found.listing_visibility).filter(|text| !text.is_empty());
+    let visibility = Some(&mount.listing_visibility).filter(|text| !text.is_empty());
     let visibility = visibility.map(|text| (LISTING_VISIBILITY, json!(text)));
     lists
         .map(|(field, names)| (field, json!(names)))
@@ -95,7 +95,7 @@ fn lockout(fields: &mut Fields) -> Result<Option<v1::UserLockoutConfig>, Error> 
         lockout_counter_reset_duration: config.duration("lockout_counter_reset_duration")?,
         lockout_disable: config.flag("lockout_disable")?,
     };
-    fields.leave(FIELD, config);
+    fields.restore_unused(FIELD, config);
     Ok(Some(lockout))
 }
 
@@ -112,8 +112,8 @@ impl HttpCall for v1::MountRequest {
             r#type: fields.text("type")?,
             description: fields.text("description")?,
             config: Some(v1::MountConfig {
-                default_lease_ttl: lifetime(&mut config, "default_lease_ttl")?,
-                max_lease_ttl: lifetime(&mut config, "max_lease_ttl")?,
+                default_lease_ttl: take_ttl(&mut config, "default_lease_ttl")?,
+                max_lease_ttl: take_ttl(&mut config, "max_lease_ttl")?,
                 token_type: role_token_type(&config.text("token_type")?)?.into(),
             }),
             options: fields.text_map("options")?.into_iter().collect(),
@@ -128,7 +128,7 @@ impl HttpCall for v1::MountRequest {
             passthrough_request_headers: names(&mut config, REQUEST_HEADERS)?.unwrap_or_default(),
             allowed_response_headers: names(&mut config, RESPONSE_HEADERS)?.unwrap_or_default(),
         };
-        fields.leave("config", config);
+        fields.restore_unused("config", config);
         Ok(call)
     }
 }
@@ -151,8 +151,8 @@ impl HttpCall for v1::TuneMountRequest {
         Ok(Self {
             path,
             description: fields.optional_text("description")?,
-            default_lease_ttl: lifetime(fields, "default_lease_ttl")?,
-            max_lease_ttl: lifetime(fields, "max_lease_ttl")?,
+            default_lease_ttl: take_ttl(fields, "default_lease_ttl")?,
+            max_lease_ttl: take_ttl(fields, "max_lease_ttl")?,
             options: fields.text_map("options")?.into_iter().collect(),
             token_type: role_token_type(&fields.text("token_type")?)?.into(),
             user_lockout_config: lockout(fields)?,
@@ -178,20 +178,20 @@ impl HttpCall for v1::RemountRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         // The move is already complete. Clients poll its status by ID, so return the mount's UUID.
-        let id = answer.mount.unwrap_or_default().uuid;
+        let id = response.mount.unwrap_or_default().uuid;
         Reply::data_and_fields(Map::from_iter([("migration_id".to_owned(), id.into())]))
     }
 }
 
 impl HttpCall for v1::ListMountsRequest {
-    const ROUTES: &'static [Route] = &[read(MOUNTS), read(AUTHS), read(VISIBLE)];
+    const ROUTES: &'static [Route] = &[read(MOUNTS), read(AUTHS), read(VISIBLE_MOUNTS)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let listing = match input.pattern {
             AUTHS => v1::MountListing::Auth,
-            VISIBLE => v1::MountListing::Visible,
+            VISIBLE_MOUNTS => v1::MountListing::Visible,
             _ => v1::MountListing::Unspecified,
         };
         Ok(Self {
@@ -199,18 +199,18 @@ impl HttpCall for v1::ListMountsRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let (mut secret, mut auth) = (Map::new(), Map::new());
-        for found in answer.mounts {
-            let (name, shown) = (found.path.clone(), shown(found));
+        for mount in response.mounts {
+            let (name, entry) = (mount.path.clone(), mount_json(mount));
             match name.strip_prefix("auth/") {
-                Some(method) => auth.insert(method.to_owned(), shown),
-                None => secret.insert(name, shown),
+                Some(method) => auth.insert(method.to_owned(), entry),
+                None => secret.insert(name, entry),
             };
         }
         match input.pattern {
             AUTHS => Reply::data_and_fields(auth),
-            VISIBLE => Reply::data(json!({ "secret": secret, "auth": auth })),
+            VISIBLE_MOUNTS => Reply::data(json!({ "secret": secret, "auth": auth })),
             _ => Reply::data_and_fields(secret),
         }
     }
@@ -222,18 +222,18 @@ impl HttpCall for v1::GetMountRequest {
         read(AUTH),
         read(TUNE),
         read(AUTH_TUNE),
-        read(ANSWERING),
-        read(MOVE),
+        read(MOUNT_FOR_PATH),
+        read(REMOUNT_STATUS),
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let look = match input.pattern {
-            ANSWERING => v1::MountLook::Unspecified,
+            MOUNT_FOR_PATH => v1::MountLook::Unspecified,
             TUNE | AUTH_TUNE => v1::MountLook::Tuning,
             _ => v1::MountLook::Mount,
         };
         let (path, uuid) = match input.pattern {
-            MOVE => (String::new(), path(input)),
+            REMOUNT_STATUS => (String::new(), path(input)),
             _ => (path(input), String::new()),
         };
         Ok(Self {
@@ -243,29 +243,29 @@ impl HttpCall for v1::GetMountRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let found = answer.mount.unwrap_or_default();
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let mount = response.mount.unwrap_or_default();
         match input.pattern {
-            MOVE => Reply::data(json!({
-                "migration_id": found.uuid,
+            REMOUNT_STATUS => Reply::data(json!({
+                "migration_id": mount.uuid,
                 "migration_info": {
-                    "source_mount": found.moved_from,
-                    "target_mount": found.path,
+                    "source_mount": mount.moved_from,
+                    "target_mount": mount.path,
                     "status": "success",
                 },
             })),
-            ANSWERING => {
-                let path = found.path.clone();
+            MOUNT_FOR_PATH => {
+                let path = mount.path.clone();
                 // Clients choose how to read secrets by this type, so it is never an alias.
-                let mut shown = shown(v1::MountInfo {
+                let mut data = mount_json(v1::MountInfo {
                     type_alias: String::new(),
-                    ..found
+                    ..mount
                 });
-                shown["path"] = path.into();
-                Reply::data(shown)
+                data["path"] = path.into();
+                Reply::data(data)
             }
-            TUNE | AUTH_TUNE => both(tuning(&found)),
-            _ => both(shown(found)),
+            TUNE | AUTH_TUNE => object_reply(tuning(&mount)),
+            _ => object_reply(mount_json(mount)),
         }
     }
 }
@@ -277,13 +277,13 @@ impl HttpCall for v1::GetPathHelpRequest {
         Ok(Self { path: path(input) })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::bare(StatusCode::OK, json!({ "help": answer.text }))
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::bare(StatusCode::OK, json!({ "help": response.text }))
     }
 }
 
 /// Returns a reply with an object's fields both in `data` and at the top level.
-pub(super) fn both(value: Value) -> Reply {
+pub(super) fn object_reply(value: Value) -> Reply {
     match value {
         Value::Object(fields) => Reply::data_and_fields(fields),
         other => Reply::data(other),
@@ -301,38 +301,38 @@ fn configured_options(mount: &v1::MountInfo) -> Option<Value> {
 }
 
 /// Formats a mount as Vault and OpenBao do. A TTL of 0 means the system default.
-fn shown(found: v1::MountInfo) -> Value {
-    let config = found.config.unwrap_or_default();
-    let options = configured_options(&found);
-    let mut lifetimes = json!({
+fn mount_json(mount: v1::MountInfo) -> Value {
+    let config = mount.config.unwrap_or_default();
+    let options = configured_options(&mount);
+    let mut config_json = json!({
         "default_lease_ttl": seconds(config.default_lease_ttl.as_ref()),
-        "force_no_cache": found.force_no_cache,
+        "force_no_cache": mount.force_no_cache,
         "max_lease_ttl": seconds(config.max_lease_ttl.as_ref()),
     });
-    if is_auth(&found.path) {
-        lifetimes["token_type"] = token_type(config.token_type).into();
+    if is_auth(&mount.path) {
+        config_json["token_type"] = token_type(config.token_type).into();
     }
-    if let Some(lockout) = &found.user_lockout_config {
-        lifetimes["user_lockout_config"] = shown_lockout(lockout).into();
+    if let Some(lockout) = &mount.user_lockout_config {
+        config_json["user_lockout_config"] = lockout_json(lockout).into();
     }
-    for (name, value) in optional_settings(&found) {
-        lifetimes[name] = value;
+    for (name, value) in optional_settings(&mount) {
+        config_json[name] = value;
     }
     json!({
-        "accessor": found.accessor,
-        "config": lifetimes,
-        "description": found.description,
-        "external_entropy_access": found.external_entropy_access,
-        "local": found.local,
+        "accessor": mount.accessor,
+        "config": config_json,
+        "description": mount.description,
+        "external_entropy_access": mount.external_entropy_access,
+        "local": mount.local,
         "options": options,
-        "seal_wrap": found.seal_wrap,
-        "type": if found.type_alias.is_empty() { found.r#type } else { found.type_alias },
-        "uuid": found.uuid,
+        "seal_wrap": mount.seal_wrap,
+        "type": if mount.type_alias.is_empty() { mount.r#type } else { mount.type_alias },
+        "uuid": mount.uuid,
     })
 }
 
 /// Formats the lockout settings. Responses use different field names from requests.
-fn shown_lockout(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
+fn lockout_json(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
     let times = [
         ("user_lockout_duration", &lockout.lockout_duration),
         (
@@ -350,27 +350,27 @@ fn shown_lockout(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
 }
 
 /// Formats a mount's tuning, with the effective TTLs.
-fn tuning(found: &v1::MountInfo) -> Value {
-    let holds = found.effective.unwrap_or_default();
+fn tuning(mount: &v1::MountInfo) -> Value {
+    let effective = mount.effective.unwrap_or_default();
     let mut tuning = json!({
-        "default_lease_ttl": seconds(holds.default_lease_ttl.as_ref()),
-        "description": found.description,
-        "force_no_cache": found.force_no_cache,
-        "max_lease_ttl": seconds(holds.max_lease_ttl.as_ref()),
+        "default_lease_ttl": seconds(effective.default_lease_ttl.as_ref()),
+        "description": mount.description,
+        "force_no_cache": mount.force_no_cache,
+        "max_lease_ttl": seconds(effective.max_lease_ttl.as_ref()),
     });
-    if is_auth(&found.path) {
-        tuning["token_type"] = token_type(holds.token_type).into();
+    if is_auth(&mount.path) {
+        tuning["token_type"] = token_type(effective.token_type).into();
     }
-    if let (Value::Object(tuning), Some(lockout)) = (&mut tuning, &found.user_lockout_config) {
-        tuning.extend(shown_lockout(lockout));
+    if let (Value::Object(tuning), Some(lockout)) = (&mut tuning, &mount.user_lockout_config) {
+        tuning.extend(lockout_json(lockout));
     }
-    for (name, value) in optional_settings(found) {
+    for (name, value) in optional_settings(mount) {
         tuning[name] = value;
     }
-    if found.external_entropy_access {
+    if mount.external_entropy_access {
         tuning["external_entropy_access"] = true.into();
     }
-    if let Some(options) = configured_options(found) {
+    if let Some(options) = configured_options(mount) {
         tuning["options"] = options;
     }
     tuning

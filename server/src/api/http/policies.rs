@@ -15,17 +15,17 @@ use super::{
 };
 use crate::error::Error;
 
-const OLD: &str = "/v1/sys/policy/{name}";
-const OLD_LIST: &str = "/v1/sys/policy";
-const OF_TOKEN: &str = "/v1/sys/capabilities";
-const OF_ACCESSOR: &str = "/v1/sys/capabilities-accessor";
+const LEGACY_POLICY: &str = "/v1/sys/policy/{name}";
+const LEGACY_LIST: &str = "/v1/sys/policy";
+const TOKEN_CAPABILITIES: &str = "/v1/sys/capabilities";
+const ACCESSOR_CAPABILITIES: &str = "/v1/sys/capabilities-accessor";
 
 fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
 impl HttpCall for v1::WritePolicyRequest {
-    const ROUTES: &'static [Route] = &[write("/v1/sys/policies/acl/{name}"), write(OLD)];
+    const ROUTES: &'static [Route] = &[write("/v1/sys/policies/acl/{name}"), write(LEGACY_POLICY)];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::POLICY;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -40,19 +40,19 @@ impl HttpCall for v1::WritePolicyRequest {
 }
 
 impl HttpCall for v1::ReadPolicyRequest {
-    const ROUTES: &'static [Route] = &[read("/v1/sys/policies/acl/{name}"), read(OLD)];
+    const ROUTES: &'static [Route] = &[read("/v1/sys/policies/acl/{name}"), read(LEGACY_POLICY)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })
     }
 
-    fn to_reply(mut answer: Self::Answer, input: &Input) -> Reply {
+    fn to_reply(mut response: Self::Answer, input: &Input) -> Reply {
         let (name, policy) = (
-            std::mem::take(&mut answer.name),
-            std::mem::take(&mut answer.policy),
+            std::mem::take(&mut response.name),
+            std::mem::take(&mut response.policy),
         );
         match input.pattern {
-            OLD => Reply::data_and_fields(Map::from_iter([
+            LEGACY_POLICY => Reply::data_and_fields(Map::from_iter([
                 ("name".to_owned(), name.into()),
                 ("rules".to_owned(), policy.into()),
             ])),
@@ -62,7 +62,8 @@ impl HttpCall for v1::ReadPolicyRequest {
 }
 
 impl HttpCall for v1::DeletePolicyRequest {
-    const ROUTES: &'static [Route] = &[delete("/v1/sys/policies/acl/{name}"), delete(OLD)];
+    const ROUTES: &'static [Route] =
+        &[delete("/v1/sys/policies/acl/{name}"), delete(LEGACY_POLICY)];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self { name: name(input) })
@@ -70,8 +71,11 @@ impl HttpCall for v1::DeletePolicyRequest {
 }
 
 impl HttpCall for v1::ListPoliciesRequest {
-    const ROUTES: &'static [Route] =
-        &[list("/v1/sys/policies/acl"), list(OLD_LIST), read(OLD_LIST)];
+    const ROUTES: &'static [Route] = &[
+        list("/v1/sys/policies/acl"),
+        list(LEGACY_LIST),
+        read(LEGACY_LIST),
+    ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.window = input.query.window()?;
@@ -81,12 +85,12 @@ impl HttpCall for v1::ListPoliciesRequest {
         })
     }
 
-    fn to_reply(mut answer: Self::Answer, input: &Input) -> Reply {
-        if input.pattern != OLD_LIST {
-            return Reply::list(answer.names, &input.window, Vec::new());
+    fn to_reply(mut response: Self::Answer, input: &Input) -> Reply {
+        if input.pattern != LEGACY_LIST {
+            return Reply::list(response.names, &input.window, Vec::new());
         }
-        input.window.keep(&mut answer.names, String::clone);
-        let names = Value::from(answer.names);
+        input.window.apply(&mut response.names, String::clone);
+        let names = Value::from(response.names);
         Reply::data_and_fields(Map::from_iter([
             ("keys".to_owned(), names.clone()),
             ("policies".to_owned(), names),
@@ -97,8 +101,8 @@ impl HttpCall for v1::ListPoliciesRequest {
 impl HttpCall for v1::GetCapabilitiesRequest {
     const ROUTES: &'static [Route] = &[
         write("/v1/sys/capabilities-self"),
-        write(OF_TOKEN),
-        write(OF_ACCESSOR),
+        write(TOKEN_CAPABILITIES),
+        write(ACCESSOR_CAPABILITIES),
     ];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::CAPABILITIES;
 
@@ -108,8 +112,8 @@ impl HttpCall for v1::GetCapabilitiesRequest {
         let (mut paths, path) = (fields.texts("paths")?, fields.texts("path")?);
         paths.extend(path);
         let target = match input.pattern {
-            OF_TOKEN => Some(Target::Token(fields.handle("token")?)),
-            OF_ACCESSOR => Some(Target::Accessor(fields.handle("accessor")?)),
+            TOKEN_CAPABILITIES => Some(Target::Token(fields.handle("token")?)),
+            ACCESSOR_CAPABILITIES => Some(Target::Accessor(fields.handle("accessor")?)),
             _ => {
                 // Clients repeat their own token in the body. The one in the headers applies.
                 fields.handle("token")?;
@@ -123,27 +127,27 @@ impl HttpCall for v1::GetCapabilitiesRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let mut fields = Map::new();
-        let rules = answer.paths.iter().filter_map(|one| {
-            let rule = one.rule.as_ref()?;
-            Some((one.path.clone(), shown(rule)))
+        let rules = response.paths.iter().filter_map(|entry| {
+            let rule = entry.rule.as_ref()?;
+            Some((entry.path.clone(), rule_json(rule)))
         });
         let rules: Map<String, Value> = rules.collect();
         if !rules.is_empty() {
             fields.insert("rules".to_owned(), rules.into());
         }
-        if let [one] = &answer.paths[..] {
-            fields.insert("capabilities".to_owned(), json!(one.capabilities));
+        if let [entry] = &response.paths[..] {
+            fields.insert("capabilities".to_owned(), json!(entry.capabilities));
         }
-        for one in answer.paths {
-            fields.insert(one.path, one.capabilities.into());
+        for entry in response.paths {
+            fields.insert(entry.path, entry.capabilities.into());
         }
         Reply::data_and_fields(fields)
     }
 }
 
-fn shown(rule: &v1::DecidingRule) -> Value {
+fn rule_json(rule: &v1::DecidingRule) -> Value {
     json!({
         "path": rule.path,
         "policies": rule.policies,

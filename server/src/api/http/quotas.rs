@@ -22,15 +22,15 @@ fn name(input: &Input) -> String {
 
 /// Takes a non-negative integer field, which defaults to 0.
 fn number(input: &mut Input, field: &'static str) -> Result<u64, Error> {
-    let asked = input.fields.integer(field)?.unwrap_or_default();
-    u64::try_from(asked)
+    let value = input.fields.integer(field)?.unwrap_or_default();
+    u64::try_from(value)
         .map_err(|_| Error::invalid_argument(format!("{field}: must not be negative")))
 }
 
 /// Takes the fields that clients copy from a read. The path determines both.
 fn take_echoed_fields(input: &mut Input) -> Result<(), Error> {
-    for known in ["type", "name"] {
-        input.fields.text(known)?;
+    for field in ["type", "name"] {
+        input.fields.text(field)?;
     }
     Ok(())
 }
@@ -61,8 +61,8 @@ impl HttpCall for v1::ReadRateLimitRequest {
         Ok(Self { name: name(input) })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let limit = answer.limit.unwrap_or_default();
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let limit = response.limit.unwrap_or_default();
         Reply::data(json!({
             "name": limit.name,
             "type": "rate-limit",
@@ -83,8 +83,8 @@ impl HttpCall for v1::ListRateLimitsRequest {
         Ok(Self::default())
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let names = answer.limits.into_iter().map(|limit| limit.name);
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let names = response.limits.into_iter().map(|limit| limit.name);
         Reply::list(names, &input.window, Vec::new())
     }
 }
@@ -120,10 +120,10 @@ impl HttpCall for v1::ReadQuotaConfigRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data(json!({
-            "rate_limit_exempt_paths": answer.rate_limit_exempt_paths,
-            "enable_rate_limit_response_headers": answer.enable_rate_limit_response_headers,
+            "rate_limit_exempt_paths": response.rate_limit_exempt_paths,
+            "enable_rate_limit_response_headers": response.enable_rate_limit_response_headers,
             "enable_rate_limit_audit_logging": false,
         }))
     }
@@ -144,11 +144,11 @@ impl HttpCall for v1::WriteLeaseCountRequest {
         Ok(Self { quota: Some(quota) })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         let warning = "existing leases are still being counted; until then, the quota enforces the \
              count so far";
-        Reply::done_with(
-            answer
+        Reply::no_content_or_warnings(
+            response
                 .counting
                 .then(|| warning.to_owned())
                 .into_iter()
@@ -164,8 +164,8 @@ impl HttpCall for v1::ReadLeaseCountRequest {
         Ok(Self { name: name(input) })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let quota = answer.quota.unwrap_or_default();
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let quota = response.quota.unwrap_or_default();
         Reply::data(json!({
             "name": quota.name,
             "type": "lease-count",
@@ -186,8 +186,8 @@ impl HttpCall for v1::ListLeaseCountsRequest {
         Ok(Self::default())
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let names = answer.quotas.into_iter().map(|quota| quota.name);
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let names = response.quotas.into_iter().map(|quota| quota.name);
         Reply::list(names, &input.window, Vec::new())
     }
 }

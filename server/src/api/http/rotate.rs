@@ -30,14 +30,14 @@ impl HttpCall for v1::GetKeyStatusRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data_and_fields(Map::from_iter([
-            ("term".to_owned(), answer.term.into()),
+            ("term".to_owned(), response.term.into()),
             (
                 "install_time".to_owned(),
-                time(answer.install_time.as_ref()),
+                time(response.install_time.as_ref()),
             ),
-            ("encryptions".to_owned(), answer.operations.into()),
+            ("encryptions".to_owned(), response.operations.into()),
         ]))
     }
 }
@@ -49,20 +49,20 @@ impl HttpCall for v1::GetRotationConfigRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         // Vault and OpenBao return either 0 or a string such as "24h0m0s".
-        let interval = answer.interval.map_or_else(
+        let interval = response.interval.map_or_else(
             || Value::from(0),
             |interval| {
-                let (all, minute, hour) = (interval.seconds, 60, 3_600);
-                let (minutes, seconds) = (all % hour / minute, all % minute);
-                format!("{}h{minutes}m{seconds}s", all / hour).into()
+                let (total, minute, hour) = (interval.seconds, 60, 3_600);
+                let (minutes, seconds) = (total % hour / minute, total % minute);
+                format!("{}h{minutes}m{seconds}s", total / hour).into()
             },
         );
         Reply::data(json!({
-            "enabled": answer.enabled,
+            "enabled": response.enabled,
             "interval": interval,
-            "max_operations": answer.max_operations,
+            "max_operations": response.max_operations,
         }))
     }
 }

@@ -100,17 +100,17 @@ pub const fn help(pattern: &'static str) -> Route {
 pub const LOGICAL: &str = "/v1/{path...}";
 
 /// The result of a route lookup.
-pub enum Found {
+pub enum RouteMatch {
     /// The matching route, with its captured segments.
-    Route(&'static Entry, Vec<String>),
+    Route(&'static RouteEntry, Vec<String>),
     /// The path is known but does not support the operation.
-    OtherOperations,
+    UnsupportedOperation,
     /// No pattern matches the path.
-    Nothing,
+    NoRoute,
 }
 
 /// A route and its handler.
-pub struct Entry {
+pub struct RouteEntry {
     /// The route.
     pub route: Route,
     /// The route's handler.
@@ -119,14 +119,18 @@ pub struct Entry {
 
 /// Returns all routes, most specific first: literal patterns, then patterns that do not end in
 /// `{x...}`, then the rest. Within each group, longer patterns come first.
-fn table() -> &'static [Entry] {
-    static TABLE: OnceLock<Vec<Entry>> = OnceLock::new();
+fn table() -> &'static [RouteEntry] {
+    static TABLE: OnceLock<Vec<RouteEntry>> = OnceLock::new();
     TABLE.get_or_init(|| {
         let mut entries = routes();
         entries.sort_by_key(|entry| {
             let pattern = entry.route.pattern;
-            let is_open = pattern.ends_with("...}");
-            (pattern.contains('{'), is_open, Reverse(pattern.len()))
+            let ends_in_wildcard = pattern.ends_with("...}");
+            (
+                pattern.contains('{'),
+                ends_in_wildcard,
+                Reverse(pattern.len()),
+            )
         });
         entries
     })
@@ -140,7 +144,7 @@ pub fn patterns() -> impl Iterator<Item = &'static str> {
 /// Returns the pattern that matches a raw path: one of [`patterns`], or an empty string outside
 /// `/v1`.
 pub fn pattern_of(raw: &str) -> &'static str {
-    if !is_ours(raw) {
+    if !is_api_path(raw) {
         return "";
     }
     let Ok(path) = canonical(raw) else {
@@ -154,7 +158,7 @@ pub fn pattern_of(raw: &str) -> &'static str {
 }
 
 /// Returns whether a raw path is under `/v1/`.
-pub fn is_ours(raw: &str) -> bool {
+pub fn is_api_path(raw: &str) -> bool {
     raw.starts_with("/v1/")
 }
 
@@ -173,11 +177,11 @@ pub fn with_single_slashes(raw: &str) -> Option<String> {
             path.push(character);
         }
     }
-    is_ours(&path).then_some(path)
+    is_api_path(&path).then_some(path)
 }
 
 /// Finds the route of a canonical path.
-pub fn find(operation: Operation, path: &str) -> Found {
+pub fn find(operation: Operation, path: &str) -> RouteMatch {
     // Vault and OpenBao list `a` and `a/` alike, but treat them as different paths in a read.
     let path = match operation {
         Operation::List | Operation::Scan => path.strip_suffix('/').unwrap_or(path),
@@ -187,7 +191,7 @@ pub fn find(operation: Operation, path: &str) -> Found {
     let mut patterns = table().iter().map(|entry| entry.route.pattern);
     let found = patterns.find_map(|pattern| Some((pattern, captures(pattern, path)?)));
     let Some((pattern, captured)) = found else {
-        return Found::Nothing;
+        return RouteMatch::NoRoute;
     };
     let mut entries = table().iter();
     let entry = entries.find(|entry| {
@@ -195,48 +199,51 @@ pub fn find(operation: Operation, path: &str) -> Found {
         route.pattern == pattern && route.operation == operation
     });
     match entry {
-        Some(entry) => Found::Route(entry, captured),
-        None => Found::OtherOperations,
+        Some(entry) => RouteMatch::Route(entry, captured),
+        None => RouteMatch::UnsupportedOperation,
     }
 }
 
 /// Returns the binding, pattern and captures of a gRPC method's route at `path`. If no route of the
 /// method matches the path, falls back to its first route, without captures.
-pub fn of_method(method: &str, path: &str) -> Option<(HttpBinding, &'static str, Vec<String>)> {
-    let spoken = |entry: &'static Entry| match entry.handler {
-        Handler::Call(spoken) if spoken.method == method => Some((spoken, entry.route.pattern)),
+pub fn find_by_method(
+    method: &str,
+    path: &str,
+) -> Option<(HttpBinding, &'static str, Vec<String>)> {
+    let binding = |entry: &'static RouteEntry| match entry.handler {
+        Handler::Call(binding) if binding.method == method => Some((binding, entry.route.pattern)),
         _ => None,
     };
-    let entries = table().iter().filter_map(spoken);
-    let at = |(spoken, pattern)| Some((spoken, pattern, captures(pattern, path)?));
-    let elsewhere = || {
+    let entries = table().iter().filter_map(binding);
+    let match_path = |(binding, pattern)| Some((binding, pattern, captures(pattern, path)?));
+    let fallback = || {
         entries
             .clone()
             .next()
-            .map(|(spoken, pattern)| (spoken, pattern, Vec::new()))
+            .map(|(binding, pattern)| (binding, pattern, Vec::new()))
     };
-    entries.clone().find_map(at).or_else(elsewhere)
+    entries.clone().find_map(match_path).or_else(fallback)
 }
 
 fn captures(pattern: &str, path: &str) -> Option<Vec<String>> {
     let mut captured = Vec::new();
     let mut rest = Some(path);
-    for (at, part) in pattern.split('/').enumerate() {
-        let left = rest?;
+    for (index, part) in pattern.split('/').enumerate() {
+        let remaining = rest?;
         if part.ends_with("...}") {
-            let end = pattern.split('/').nth(at + 1);
+            let end = pattern.split('/').nth(index + 1);
             let taken = match end {
-                None => Some(left),
-                Some(end) => left
+                None => Some(remaining),
+                Some(end) => remaining
                     .strip_suffix(end)
-                    .and_then(|left| left.strip_suffix('/')),
+                    .and_then(|remaining| remaining.strip_suffix('/')),
             };
             captured.push(taken.filter(|taken| !taken.is_empty())?.to_owned());
             return Some(captured);
         }
-        let (segment, after) = match left.split_once('/') {
+        let (segment, after) = match remaining.split_once('/') {
             Some((segment, after)) => (segment, Some(after)),
-            None => (left, None),
+            None => (remaining, None),
         };
         if part.starts_with('{') {
             if segment.is_empty() {
@@ -282,13 +289,13 @@ pub fn canonical(raw: &str) -> Result<String, Error> {
         let message = format!("the path exceeds {HTTP_PATH_BYTES_MAX} bytes");
         return Err(Error::invalid_argument(message));
     }
-    let bad = || Error::invalid_argument("the path is not canonical");
-    let path = percent_decode(raw, false).ok_or_else(bad)?;
+    let not_canonical = || Error::invalid_argument("the path is not canonical");
+    let path = percent_decode(raw, false).ok_or_else(not_canonical)?;
     let inner = path.strip_prefix('/').unwrap_or(&path);
     let inner = inner.strip_suffix('/').unwrap_or(inner);
-    let good = |segment: &str| !matches!(segment, "" | "." | "..");
-    if !inner.split('/').all(good) || path.chars().any(char::is_control) {
-        return Err(bad());
+    let is_valid = |segment: &str| !matches!(segment, "" | "." | "..");
+    if !inner.split('/').all(is_valid) || path.chars().any(char::is_control) {
+        return Err(not_canonical());
     }
     Ok(path)
 }
@@ -318,7 +325,7 @@ mod tests {
     /// Guards against decoding a path twice.
     #[test]
     fn paths_are_decoded_once_and_must_be_canonical() {
-        for (raw, wanted) in [
+        for (raw, expected) in [
             ("/v1/sys/health", Some("/v1/sys/health")),
             ("/v1/a%20b/c", Some("/v1/a b/c")),
             ("/v1/a/", Some("/v1/a/")),
@@ -343,7 +350,7 @@ mod tests {
             ("/v1/a%+1", None),
             ("/v1/..", None),
         ] {
-            assert_eq!(canonical(raw).ok().as_deref(), wanted, "{raw}");
+            assert_eq!(canonical(raw).ok().as_deref(), expected, "{raw}");
         }
         let long = |n: usize| format!("/v1/{}", "a".repeat(n - 4));
         assert!(canonical(&long(HTTP_PATH_BYTES_MAX)).is_ok());
@@ -352,8 +359,8 @@ mod tests {
 
     /// A redirect to `//host/…` would point to another host.
     #[test]
-    fn a_slash_too_many_is_taken_away() {
-        for (raw, wanted) in [
+    fn consecutive_slashes_are_collapsed() {
+        for (raw, expected) in [
             ("/v1/a/b", None),
             ("/v1/a/b/", None),
             ("/v1/a//b", Some("/v1/a/b")),
@@ -364,55 +371,62 @@ mod tests {
             ("//", None),
             ("/v1//", Some("/v1/")),
         ] {
-            assert_eq!(with_single_slashes(raw).as_deref(), wanted, "{raw}");
+            assert_eq!(with_single_slashes(raw).as_deref(), expected, "{raw}");
         }
     }
 
     #[test]
     fn patterns_capture() {
-        let of = |pattern: &str, path: &str| captures(pattern, path).map(|found| found.join("|"));
-        assert_eq!(of("/v1/a", "/v1/a").as_deref(), Some(""));
+        let captured =
+            |pattern: &str, path: &str| captures(pattern, path).map(|found| found.join("|"));
+        assert_eq!(captured("/v1/a", "/v1/a").as_deref(), Some(""));
         for path in ["/v1/a/", "/v1/b", "/v1", "/v1/a/b", ""] {
-            assert_eq!(of("/v1/a", path), None, "{path}");
+            assert_eq!(captured("/v1/a", path), None, "{path}");
         }
-        assert_eq!(of("/v1/a/{x}", "/v1/a/b").as_deref(), Some("b"));
-        assert_eq!(of("/v1/a/{x}", "/v1/a/b/c"), None);
-        assert_eq!(of("/v1/a/{x}", "/v1/a/"), None);
-        assert_eq!(of("/v1/a/{x...}", "/v1/a/b/c").as_deref(), Some("b/c"));
-        assert_eq!(of("/v1/a/{x...}", "/v1/a/"), None);
-        assert_eq!(of("/v1/a/{x...}", "/v1/a"), None);
-        assert_eq!(of("/v1/a/{x...}/t", "/v1/a/b/c/t").as_deref(), Some("b/c"));
+        assert_eq!(captured("/v1/a/{x}", "/v1/a/b").as_deref(), Some("b"));
+        assert_eq!(captured("/v1/a/{x}", "/v1/a/b/c"), None);
+        assert_eq!(captured("/v1/a/{x}", "/v1/a/"), None);
+        assert_eq!(
+            captured("/v1/a/{x...}", "/v1/a/b/c").as_deref(),
+            Some("b/c")
+        );
+        assert_eq!(captured("/v1/a/{x...}", "/v1/a/"), None);
+        assert_eq!(captured("/v1/a/{x...}", "/v1/a"), None);
+        assert_eq!(
+            captured("/v1/a/{x...}/t", "/v1/a/b/c/t").as_deref(),
+            Some("b/c")
+        );
         for path in ["/v1/a/t", "/v1/a//t", "/v1/a/b/c", "/v1/a/bt", "/v1/a/b/t/"] {
-            assert_eq!(of("/v1/a/{x...}/t", path), None, "{path}");
+            assert_eq!(captured("/v1/a/{x...}/t", path), None, "{path}");
         }
     }
 
     #[test]
-    fn verbs_are_operations() {
-        let of = |verb: &str, query: &str| {
+    fn http_methods_map_to_operations() {
+        let operation_for = |verb: &str, query: &str| {
             let method = Method::from_bytes(verb.as_bytes()).unwrap();
             operation(&method, |name| query.contains(name))
         };
-        assert_eq!(of("GET", ""), Some(Operation::Read));
-        assert_eq!(of("GET", "list"), Some(Operation::List));
-        assert_eq!(of("LIST", "scan"), Some(Operation::List));
-        assert_eq!(of("GET", "scan"), Some(Operation::Scan));
-        assert_eq!(of("GET", "help list"), Some(Operation::Help));
-        assert_eq!(of("SCAN", "list"), Some(Operation::Scan));
-        assert_eq!(of("POST", "list"), of("PUT", ""));
+        assert_eq!(operation_for("GET", ""), Some(Operation::Read));
+        assert_eq!(operation_for("GET", "list"), Some(Operation::List));
+        assert_eq!(operation_for("LIST", "scan"), Some(Operation::List));
+        assert_eq!(operation_for("GET", "scan"), Some(Operation::Scan));
+        assert_eq!(operation_for("GET", "help list"), Some(Operation::Help));
+        assert_eq!(operation_for("SCAN", "list"), Some(Operation::Scan));
+        assert_eq!(operation_for("POST", "list"), operation_for("PUT", ""));
         // The flags conflict.
-        assert_eq!(of("GET", "list scan"), None);
+        assert_eq!(operation_for("GET", "list scan"), None);
         for verb in ["FROB", "get", "TRACE", "CONNECT"] {
-            assert_eq!(of(verb, ""), None);
+            assert_eq!(operation_for(verb, ""), None);
         }
     }
 
     #[test]
-    fn a_known_path_with_another_verb_is_told_from_an_unknown_one() {
+    fn unsupported_operation_is_distinguished_from_unknown_path() {
         let found = |operation, path| match find(operation, path) {
-            Found::Route(entry, _) => entry.route.pattern,
-            Found::OtherOperations => "other",
-            Found::Nothing => "nothing",
+            RouteMatch::Route(entry, _) => entry.route.pattern,
+            RouteMatch::UnsupportedOperation => "other",
+            RouteMatch::NoRoute => "nothing",
         };
         let lookup = "/v1/sys/leases/lookup";
         assert_eq!(found(Operation::Write, lookup), lookup);
@@ -437,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn names_come_from_a_closed_set() {
+    fn route_patterns_never_contain_client_input() {
         let known: Vec<_> = patterns().collect();
         for raw in ["/v1/sys/leases/renew/hvs.canary", "/v1/canary", "/v1/a//b"] {
             let name = pattern_of(raw);
@@ -448,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_routes_are_the_same() {
+    fn routes_are_unique() {
         let mut seen: Vec<String> = table()
             .iter()
             .map(|entry| format!("{:?} {}", entry.route.operation, entry.route.pattern))

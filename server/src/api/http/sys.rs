@@ -10,8 +10,8 @@ use tenure_proto::v1;
 use tonic::Status;
 
 use super::{
-    Caller, Replying,
-    body::{Input, Pairs},
+    HttpCaller, ReplyFuture,
+    body::{Input, QueryParams},
     cluster::url,
     envelope::Reply,
     keys::{pgp_key, pgp_keys, share},
@@ -23,10 +23,10 @@ use crate::{api::Services, audit::BLOCKED, error::Error, operations::Unauthentic
 /// The `active_time` that Vault and OpenBao report for a node that is not active.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-type Open = fn(Arc<Services>, Caller, Input) -> Replying;
+type UnauthenticatedHandler = fn(Arc<Services>, HttpCaller, Input) -> ReplyFuture;
 
 /// The routes that need no token.
-pub const OPEN: [(Route, Open); 8] = [
+pub const UNAUTHENTICATED_ROUTES: [(Route, UnauthenticatedHandler); 8] = [
     (read("/v1/sys/health"), |services, _, input| {
         Box::pin(health(services, input))
     }),
@@ -58,14 +58,14 @@ pub const OPEN: [(Route, Open); 8] = [
 ];
 
 async fn status(services: &Services) -> Result<v1::SealStatus, Status> {
-    let on = &services.pipeline.instance;
-    let answer = v1::GetSealStatusRequest {}.answer(on, None).await?;
-    Ok(answer.status.unwrap_or_default())
+    let instance = &services.pipeline.instance;
+    let response = v1::GetSealStatusRequest {}.execute(instance, None).await?;
+    Ok(response.status.unwrap_or_default())
 }
 
 /// A node's health, as reported to load balancers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum NodeHealth {
     Uninitialized,
     Sealed,
     /// Unsealed, but not in contact with a leader that has a quorum.
@@ -78,14 +78,19 @@ enum Standing {
     Active,
 }
 
-impl Standing {
-    fn of(status: &v1::SealStatus) -> Self {
+impl NodeHealth {
+    fn from_status(status: &v1::SealStatus) -> Self {
         match (status.initialized, status.sealed, &status.ha) {
             (false, ..) => Self::Uninitialized,
             (true, true, _) => Self::Sealed,
             (true, false, Some(ha)) if ha.removed => Self::Removed,
             (true, false, Some(ha)) if ha.no_quorum => Self::NoQuorum,
-            (true, false, _) if status.problems.iter().any(|found| found.kind == BLOCKED) => {
+            (true, false, _)
+                if status
+                    .problems
+                    .iter()
+                    .any(|problem| problem.kind == BLOCKED) =>
+            {
                 Self::Unaudited
             }
             (true, false, Some(ha)) if ha.active => Self::Active,
@@ -94,10 +99,10 @@ impl Standing {
     }
 
     /// Returns the HTTP status for this state, applying the overrides in the query.
-    fn code(self, query: &Pairs) -> Result<StatusCode, Error> {
+    fn code(self, query: &QueryParams) -> Result<StatusCode, Error> {
         // Parse all overrides, so that a typo is reported before the state that needs it occurs.
-        let asked = |name: &str, otherwise: u16| match query.get(name) {
-            None | Some("") => Ok(otherwise),
+        let status_override = |name: &str, default: u16| match query.get(name) {
+            None | Some("") => Ok(default),
             Some(text) => text
                 .parse()
                 .ok()
@@ -108,11 +113,17 @@ impl Standing {
                     ))
                 }),
         };
-        let (active, standby) = (asked("activecode", 200)?, asked("standbycode", 429)?);
-        let (sealed, none) = (asked("sealedcode", 503)?, asked("uninitcode", 501)?);
-        let removed = asked("removedcode", 503)?;
+        let (active, standby) = (
+            status_override("activecode", 200)?,
+            status_override("standbycode", 429)?,
+        );
+        let (sealed, uninitialized) = (
+            status_override("sealedcode", 503)?,
+            status_override("uninitcode", 501)?,
+        );
+        let removed = status_override("removedcode", 503)?;
         let code = match self {
-            Self::Uninitialized => none,
+            Self::Uninitialized => uninitialized,
             Self::Sealed => sealed,
             // These states cannot be overridden, because the node cannot serve requests.
             Self::NoQuorum | Self::Unaudited => 503,
@@ -127,8 +138,8 @@ impl Standing {
 
 async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
     let status = status(&services).await?;
-    let standing = Standing::of(&status);
-    let code = standing.code(&input.query)?;
+    let node_health = NodeHealth::from_status(&status);
+    let code = node_health.code(&input.query)?;
     let now = std::time::SystemTime::now();
     let now = now.duration_since(std::time::UNIX_EPOCH);
     let mut body = json!({
@@ -140,10 +151,10 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
         "replication_dr_mode": "disabled",
         "server_time_utc": now.map_or(0, |since| since.as_secs()),
         "version": status.version,
-        "removed_from_cluster": standing == Standing::Removed,
-        "problems": status.problems.iter().map(problem).collect::<Vec<_>>(),
+        "removed_from_cluster": node_health == NodeHealth::Removed,
+        "problems": status.problems.iter().map(problem_json).collect::<Vec<_>>(),
     });
-    names(&mut body, &status);
+    add_cluster_identity(&mut body, &status);
     let reply = Reply::bare(code, body);
     // A 204 must not have a body, even if it comes from an override.
     Ok(if code == StatusCode::NO_CONTENT {
@@ -153,23 +164,23 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
     })
 }
 
-fn problem(known: &v1::Problem) -> Value {
+fn problem_json(problem: &v1::Problem) -> Value {
     json!({
-        "kind": known.kind,
-        "text": known.text,
-        "since": time(known.since.as_ref()),
+        "kind": problem.kind,
+        "text": problem.text,
+        "since": time(problem.since.as_ref()),
     })
 }
 
 /// Adds the cluster's name and ID, which only an unsealed node reports.
-fn names(body: &mut Value, status: &v1::SealStatus) {
+fn add_cluster_identity(body: &mut Value, status: &v1::SealStatus) {
     if !status.cluster_id.is_empty() {
         body["cluster_name"] = status.cluster_name.clone().into();
         body["cluster_id"] = status.cluster_id.clone().into();
     }
 }
 
-fn seal_status_of(status: &v1::SealStatus) -> Reply {
+fn seal_status_reply(status: &v1::SealStatus) -> Reply {
     let mut body = json!({
         "type": status.r#type,
         "initialized": status.initialized,
@@ -194,25 +205,25 @@ fn seal_status_of(status: &v1::SealStatus) -> Reply {
     {
         body["pending_cluster_version"] = ha.pending_cluster_version.into();
     }
-    names(&mut body, status);
+    add_cluster_identity(&mut body, status);
     Reply::bare(StatusCode::OK, body)
 }
 
 async fn seal_status(services: Arc<Services>) -> Result<Reply, Status> {
-    Ok(seal_status_of(&status(&services).await?))
+    Ok(seal_status_reply(&status(&services).await?))
 }
 
 async fn leader(services: Arc<Services>) -> Result<Reply, Status> {
     let status = status(&services).await?;
-    match Standing::of(&status) {
-        Standing::Uninitialized => return Err(Error::not_initialized().into()),
-        Standing::Sealed => return Err(Error::sealed().into()),
+    match NodeHealth::from_status(&status) {
+        NodeHealth::Uninitialized => return Err(Error::not_initialized().into()),
+        NodeHealth::Sealed => return Err(Error::sealed().into()),
         // An unsealed node reports what it knows, even if that is no leader.
-        Standing::Unaudited
-        | Standing::NoQuorum
-        | Standing::Removed
-        | Standing::Standby
-        | Standing::Active => {}
+        NodeHealth::Unaudited
+        | NodeHealth::NoQuorum
+        | NodeHealth::Removed
+        | NodeHealth::Standby
+        | NodeHealth::Active => {}
     }
     let ha = status.ha.unwrap_or_default();
     let body = json!({
@@ -260,20 +271,20 @@ pub(super) fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> 
 async fn init(services: Arc<Services>, mut input: Input) -> Result<Reply, Status> {
     let call = init_request(&mut input)?;
     let warnings = input.review(&[])?;
-    let made = call.answer(&services.pipeline.instance, None).await?;
+    let response = call.execute(&services.pipeline.instance, None).await?;
     let hex = |shares: &[Vec<u8>]| shares.iter().map(hex::encode).collect::<Vec<_>>();
     let base64 = |shares: &[Vec<u8>]| {
         let texts = shares.iter().map(|share| STANDARD.encode(share));
         texts.collect::<Vec<_>>()
     };
     let mut body = json!({
-        "keys": hex(&made.shares),
-        "keys_base64": base64(&made.shares),
-        "root_token": made.root_token,
+        "keys": hex(&response.shares),
+        "keys_base64": base64(&response.shares),
+        "root_token": response.root_token,
     });
-    if !made.recovery_shares.is_empty() {
-        body["recovery_keys"] = hex(&made.recovery_shares).into();
-        body["recovery_keys_base64"] = base64(&made.recovery_shares).into();
+    if !response.recovery_shares.is_empty() {
+        body["recovery_keys"] = hex(&response.recovery_shares).into();
+        body["recovery_keys_base64"] = base64(&response.recovery_shares).into();
     }
     Ok(Reply::bare(StatusCode::OK, body).with_warnings(warnings))
 }
@@ -292,14 +303,14 @@ pub(super) fn unseal_request(input: &mut Input) -> Result<v1::UnsealRequest, Err
 
 async fn unseal(
     services: Arc<Services>,
-    caller: Caller,
+    caller: HttpCaller,
     mut input: Input,
 ) -> Result<Reply, Status> {
     let call = unseal_request(&mut input)?;
     let warnings = input.review(unsupported::UNSEAL)?;
     let remote = caller.request(()).remote_addr();
-    let answer = call.answer(&services.pipeline.instance, remote).await?;
-    Ok(seal_status_of(&answer.status.unwrap_or_default()).with_warnings(warnings))
+    let response = call.execute(&services.pipeline.instance, remote).await?;
+    Ok(seal_status_reply(&response.status.unwrap_or_default()).with_warnings(warnings))
 }
 
 pub(super) fn join_request(input: &mut Input) -> Result<v1::JoinRequest, Error> {
@@ -317,7 +328,7 @@ async fn join(services: Arc<Services>, mut input: Input) -> Result<Reply, Status
     if call.leader_api_address.is_empty() {
         return Err(Error::invalid_argument("leader_api_addr: is required").into());
     }
-    call.answer(&services.pipeline.instance, None).await?;
+    call.execute(&services.pipeline.instance, None).await?;
     Ok(Reply::bare(StatusCode::OK, json!({ "joined": true })).with_warnings(warnings))
 }
 
@@ -325,15 +336,15 @@ async fn join(services: Arc<Services>, mut input: Input) -> Result<Reply, Status
 mod tests {
     use super::*;
 
-    fn code(standing: Standing, query: &str) -> Option<u16> {
-        let query = Pairs::of_query(query).ok()?;
-        standing.code(&query).ok().map(|code| code.as_u16())
+    fn code(node_health: NodeHealth, query: &str) -> Option<u16> {
+        let query = QueryParams::from_query(query).ok()?;
+        node_health.code(&query).ok().map(|code| code.as_u16())
     }
 
     #[test]
-    fn health_has_the_codes_of_vault() {
-        use Standing::{Active, NoQuorum, Removed, Sealed, Standby, Unaudited, Uninitialized};
-        for (standing, query, wanted) in [
+    fn health_status_codes_match_vault() {
+        use NodeHealth::{Active, NoQuorum, Removed, Sealed, Standby, Unaudited, Uninitialized};
+        for (node_health, query, expected) in [
             (Active, "", Some(200)),
             (Standby, "", Some(429)),
             (Sealed, "", Some(503)),
@@ -361,7 +372,11 @@ mod tests {
             (Active, "activecode=1000", None),
             (Active, "activecode=-200", None),
         ] {
-            assert_eq!(code(standing, query), wanted, "{standing:?} {query}");
+            assert_eq!(
+                code(node_health, query),
+                expected,
+                "{node_health:?} {query}"
+            );
         }
     }
 }

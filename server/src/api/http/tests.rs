@@ -16,9 +16,9 @@ fn headers(name: &'static str, value: &str) -> HeaderMap {
 
 /// Every namespace header must be checked, not only the first.
 #[test]
-fn another_namespace_is_refused_and_the_root_is_not() {
-    let ok = |value: &str| other_namespace(&headers("x-vault-namespace", value)).is_ok();
-    assert!(other_namespace(&HeaderMap::new()).is_ok());
+fn only_the_root_namespace_is_accepted() {
+    let ok = |value: &str| check_namespace(&headers("x-vault-namespace", value)).is_ok();
+    assert!(check_namespace(&HeaderMap::new()).is_ok());
     assert!(ok("") && ok("/") && ok(" "));
     assert!(ok("root") && ok("root/") && ok("/root/"));
     for name in ["a", "/a", "a/", "root/a", "a/root", "Root", "../", "ro ot"] {
@@ -26,19 +26,19 @@ fn another_namespace_is_refused_and_the_root_is_not() {
     }
     let mut twice = headers("x-vault-namespace", "");
     twice.append("x-vault-namespace", "a".parse().unwrap());
-    assert!(other_namespace(&twice).is_err());
+    assert!(check_namespace(&twice).is_err());
 }
 
 /// The raw parameters may be large and hold secrets, and a standby would forward them.
 #[test]
-fn a_refused_request_goes_without_what_was_sent() {
-    let caller = Caller {
+fn rejected_request_drops_its_raw_parameters() {
+    let caller = HttpCaller {
         metadata: MetadataMap::new(),
         extensions: Extensions::new(),
         path: "sys/none".to_owned(),
         raw_parameters: Some(RawParameters(r#"{"a":"b"}"#.into())),
     };
-    let request = caller.refused(Refused::no_route());
+    let request = caller.rejected_request(Refused::no_route());
     assert_eq!(request.get_ref().path(), "sys/none");
     assert!(request.extensions().get::<RawParameters>().is_none());
     let call = caller.request(v1::LookupSelfRequest::default());
@@ -46,7 +46,7 @@ fn a_refused_request_goes_without_what_was_sent() {
 }
 
 /// Parses a body as the call `C` on the given route.
-fn read_as<C: HttpCall>(pattern: &'static str, body: &str) -> Result<C, Error> {
+fn parse_as<C: HttpCall>(pattern: &'static str, body: &str) -> Result<C, Error> {
     C::from_http(&mut input(pattern, body)?)
 }
 
@@ -54,7 +54,7 @@ fn input(pattern: &'static str, body: &str) -> Result<Input, Error> {
     Ok(Input {
         pattern,
         captures: vec!["captured".to_owned()],
-        query: Pairs::default(),
+        query: QueryParams::default(),
         fields: body::fields(None, body.as_bytes())?,
         bytes: Bytes::new(),
         content_type: None,
@@ -66,8 +66,8 @@ fn input(pattern: &'static str, body: &str) -> Result<Input, Error> {
 }
 
 #[test]
-fn a_token_is_asked_for_in_the_words_of_vault() {
-    let create = |body| read_as::<v1::CreateTokenRequest>("/v1/auth/token/create", body);
+fn token_create_accepts_vault_fields() {
+    let create = |body| parse_as::<v1::CreateTokenRequest>("/v1/auth/token/create", body);
     let empty = create("").ok().unwrap();
     assert_eq!(
         empty,
@@ -81,7 +81,7 @@ fn a_token_is_asked_for_in_the_words_of_vault() {
             "explicit_max_ttl":7200,"period":"2h","type":"batch"}"#,
     );
     let duration = |seconds| Some(prost_types::Duration { seconds, nanos: 0 });
-    let wanted = v1::CreateTokenRequest {
+    let expected = v1::CreateTokenRequest {
         id: Some("custom".into()),
         policies: vec!["a".into()],
         meta: [("k".into(), "1".into())].into(),
@@ -96,11 +96,11 @@ fn a_token_is_asked_for_in_the_words_of_vault() {
         r#type: v1::TokenType::Batch.into(),
         ..Default::default()
     };
-    assert_eq!(all.ok().unwrap(), wanted);
-    let one = |body| create(body).ok().unwrap();
-    assert_eq!(one(r#"{"policies":"a,b"}"#).policies, ["a,b"]);
-    assert_eq!(one(r#"{"lease":"90"}"#).ttl, duration(90));
-    assert_eq!(one(r#"{"num_uses":0}"#).num_uses, None);
+    assert_eq!(all.ok().unwrap(), expected);
+    let parse_ok = |body| create(body).ok().unwrap();
+    assert_eq!(parse_ok(r#"{"policies":"a,b"}"#).policies, ["a,b"]);
+    assert_eq!(parse_ok(r#"{"lease":"90"}"#).ttl, duration(90));
+    assert_eq!(parse_ok(r#"{"num_uses":0}"#).num_uses, None);
     for bad in [
         r#"{"num_uses":-1}"#,
         r#"{"num_uses":"many"}"#,
@@ -117,15 +117,15 @@ fn a_token_is_asked_for_in_the_words_of_vault() {
         let error = create(bad).err().map(|error| error.code);
         assert_eq!(error, Some(Code::InvalidArgument), "{bad}");
     }
-    let orphan = read_as::<v1::CreateTokenRequest>("/v1/auth/token/create-orphan", "{}");
+    let orphan = parse_as::<v1::CreateTokenRequest>("/v1/auth/token/create-orphan", "{}");
     assert!(orphan.is_ok_and(|call| call.orphan && !call.no_parent));
-    let role = read_as::<v1::CreateTokenRequest>("/v1/auth/token/create/{role}", "{}");
+    let role = parse_as::<v1::CreateTokenRequest>("/v1/auth/token/create/{role}", "{}");
     assert!(role.is_ok_and(|call| call.role == "captured"));
 }
 
 #[test]
-fn a_lookup_without_a_token_is_of_the_callers_own() {
-    let lookup = |body| read_as::<v1::LookupTokenRequest>("/v1/auth/token/lookup", body);
+fn token_lookup_defaults_to_the_caller() {
+    let lookup = |body| parse_as::<v1::LookupTokenRequest>("/v1/auth/token/lookup", body);
     assert!(lookup(r#"{"token":"x"}"#).is_ok_and(|call| call.token == "x"));
     assert!(lookup("{}").is_ok_and(|call| call.token == "own"));
 }
@@ -133,14 +133,14 @@ fn a_lookup_without_a_token_is_of_the_callers_own() {
 /// `jq -Rs` and `base64` include the trailing newline of a file or pipe. It is trimmed from parsed
 /// values, but kept in free-text fields.
 #[test]
-fn line_ends_are_no_part_of_what_is_read() {
-    let renew = |body| read_as::<v1::RenewTokenRequest>("/v1/auth/token/renew", body);
+fn trailing_newlines_are_trimmed_from_parsed_values() {
+    let renew = |body| parse_as::<v1::RenewTokenRequest>("/v1/auth/token/renew", body);
     let renewed = renew(r#"{"token":"hvs.x\n","increment":"1h\r\n"}"#)
         .ok()
         .unwrap();
     assert_eq!(renewed.token, "hvs.x");
     assert_eq!(renewed.increment.unwrap().seconds, 3600);
-    let create = |body| read_as::<v1::CreateTokenRequest>("/v1/auth/token/create", body);
+    let create = |body| parse_as::<v1::CreateTokenRequest>("/v1/auth/token/create", body);
     let text = r#"{"num_uses":"3\n","renewable":"false\n","display_name":"a\n","ttl":"\n"}"#;
     let created = create(text).ok().unwrap();
     assert_eq!(
@@ -148,7 +148,7 @@ fn line_ends_are_no_part_of_what_is_read() {
         (Some(3), Some(false))
     );
     assert_eq!((created.display_name.as_str(), created.ttl), ("a\n", None));
-    let share = |body: &str| read_as::<v1::UpdateRekeyRequest>("/v1/sys/rotate/root/update", body);
+    let share = |body: &str| parse_as::<v1::UpdateRekeyRequest>("/v1/sys/rotate/root/update", body);
     for key in ["00ff01\\n", "AP8B\\n", "AP\\n8B"] {
         let read = share(&format!(r#"{{"key":"{key}","nonce":"n\n"}}"#))
             .ok()
@@ -162,20 +162,20 @@ fn line_ends_are_no_part_of_what_is_read() {
 }
 
 #[test]
-fn refusals_travel_between_nodes_and_keep_their_reason() {
+fn rejected_requests_round_trip_through_protobuf() {
     for call in [
         Refused::no_route(),
         Refused::unsupported_operation(),
-        Refused::with(&Error::invalid_argument("x")),
-        Refused::with(&Error::new(Code::Unimplemented, "NOT_OFFERED", "x")),
+        Refused::from_error(&Error::invalid_argument("x")),
+        Refused::from_error(&Error::new(Code::Unimplemented, "NOT_OFFERED", "x")),
     ] {
         let bytes = prost::Message::encode_to_vec(&call);
-        let there: Refused = prost::Message::decode(bytes.as_slice()).unwrap();
-        assert_eq!(there, call);
+        let decoded: Refused = prost::Message::decode(bytes.as_slice()).unwrap();
+        assert_eq!(decoded, call);
     }
 }
 
 #[test]
-fn uses_are_written_as_vault_write_them() {
+fn num_uses_is_encoded_as_in_vault() {
     assert_eq!([None, Some(0), Some(5)].map(num_uses), [0, -1, 5]);
 }

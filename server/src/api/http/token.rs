@@ -67,8 +67,8 @@ impl HttpCall for v1::CreateTokenRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        auth(answer.auth)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        auth(response.auth)
     }
 }
 
@@ -80,9 +80,9 @@ fn token_type(number: i32) -> &'static str {
 }
 
 /// Returns the reply to a login.
-pub(super) fn login(mut made: v1::Auth, warnings: Vec<String>) -> Reply {
-    made.warnings.extend(warnings);
-    auth(Some(made))
+pub(super) fn login(mut issued: v1::Auth, warnings: Vec<String>) -> Reply {
+    issued.warnings.extend(warnings);
+    auth(Some(issued))
 }
 
 /// Returns the reply for a token that was issued or renewed.
@@ -133,25 +133,25 @@ fn token(token: Option<v1::TokenInfo>) -> Reply {
         "type": token_type(token.r#type),
     });
     // These fields are included only when they are set.
-    let mut also = |name: &str, value: Value| data[name] = value;
+    let mut insert = |name: &str, value: Value| data[name] = value;
     if let Some(at) = &token.last_renewal_time {
-        also("last_renewal", time(Some(at)));
-        also("last_renewal_time", at.seconds.into());
+        insert("last_renewal", time(Some(at)));
+        insert("last_renewal_time", at.seconds.into());
     }
     if let Some(period) = &token.period {
-        also("period", period.seconds.into());
+        insert("period", period.seconds.into());
     }
     if !token.parent_accessor.is_empty() {
-        also("parent_accessor", token.parent_accessor.into());
+        insert("parent_accessor", token.parent_accessor.into());
     }
     if !token.role.is_empty() {
-        also("role", token.role.into());
+        insert("role", token.role.into());
     }
     if !token.identity_policies.is_empty() {
-        also("identity_policies", token.identity_policies.into());
+        insert("identity_policies", token.identity_policies.into());
     }
     if !token.bound_cidrs.is_empty() {
-        also("bound_cidrs", token.bound_cidrs.into());
+        insert("bound_cidrs", token.bound_cidrs.into());
     }
     Reply::data(data)
 }
@@ -175,8 +175,8 @@ impl HttpCall for v1::LookupTokenRequest {
         Ok(Self { token })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        token(answer.token)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        token(response.token)
     }
 }
 
@@ -190,8 +190,8 @@ impl HttpCall for v1::LookupSelfRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        token(answer.token)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        token(response.token)
     }
 }
 
@@ -203,8 +203,8 @@ impl HttpCall for v1::LookupAccessorRequest {
         Ok(Self { accessor })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        token(answer.token)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        token(response.token)
     }
 }
 
@@ -218,8 +218,8 @@ impl HttpCall for v1::RenewTokenRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        auth(answer.auth)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        auth(response.auth)
     }
 }
 
@@ -231,8 +231,8 @@ impl HttpCall for v1::RenewSelfRequest {
         Ok(Self { increment })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        auth(answer.auth)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        auth(response.auth)
     }
 }
 
@@ -246,8 +246,8 @@ impl HttpCall for v1::RenewAccessorRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        auth(answer.auth)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        auth(response.auth)
     }
 }
 
@@ -259,8 +259,8 @@ impl HttpCall for v1::RevokeTokenRequest {
         Ok(Self { token })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::done_with(answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::no_content_or_warnings(response.warnings)
     }
 }
 
@@ -272,8 +272,8 @@ impl HttpCall for v1::RevokeSelfRequest {
     }
 
     /// Drops the warnings, because clients expect an empty response here.
-    fn to_reply(_answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::done()
+    fn to_reply(_response: Self::Answer, _input: &Input) -> Reply {
+        Reply::no_content()
     }
 }
 
@@ -285,8 +285,8 @@ impl HttpCall for v1::RevokeOrphanRequest {
         Ok(Self { token })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::done_with(answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::no_content_or_warnings(response.warnings)
     }
 }
 
@@ -298,8 +298,8 @@ impl HttpCall for v1::RevokeAccessorRequest {
         Ok(Self { accessor })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::done_with(answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::no_content_or_warnings(response.warnings)
     }
 }
 
@@ -314,8 +314,8 @@ impl HttpCall for v1::ListAccessorsRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        let accessors = answer.tokens.into_iter().map(|token| token.accessor);
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        let accessors = response.tokens.into_iter().map(|token| token.accessor);
         Reply::list(accessors, &input.window, Vec::new())
     }
 }

@@ -11,7 +11,7 @@ use super::{
     HttpCall,
     body::{Fields, Input},
     envelope::Reply,
-    mounts::both,
+    mounts::object_reply,
     route::{Route, delete, list, read, write},
     seconds, unsupported,
 };
@@ -29,7 +29,7 @@ fn name(input: &Input) -> String {
 /// Takes a list of strings, given as an array or a comma-separated string; `None` if the field is
 /// absent.
 pub(super) fn texts(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
-    let Some(texts) = fields.given_texts(field)? else {
+    let Some(texts) = fields.optional_texts(field)? else {
         return Ok(None);
     };
     let values = texts
@@ -43,12 +43,12 @@ pub(super) fn texts(fields: &mut Fields, field: &'static str) -> Result<Option<v
 }
 
 /// Takes a duration from `field`, or else from its legacy name.
-fn time(
+fn take_duration(
     fields: &mut Fields,
     field: &'static str,
-    before: &'static str,
+    legacy_field: &'static str,
 ) -> Result<Option<Duration>, Error> {
-    let (new, old) = (fields.duration(field)?, fields.duration(before)?);
+    let (new, old) = (fields.duration(field)?, fields.duration(legacy_field)?);
     Ok(new.or(old))
 }
 
@@ -60,8 +60,8 @@ impl HttpCall for v1::WriteTokenRoleRequest {
         let name = name(input);
         let fields = &mut input.fields;
         let bound = texts(fields, "token_bound_cidrs")?;
-        let bound_before = texts(fields, "bound_cidrs")?;
-        let suffix = fields.given_texts("path_suffix")?;
+        let legacy_bound = texts(fields, "bound_cidrs")?;
+        let suffix = fields.optional_texts("path_suffix")?;
         Ok(Self {
             name,
             allowed_policies: texts(fields, "allowed_policies")?,
@@ -71,10 +71,10 @@ impl HttpCall for v1::WriteTokenRoleRequest {
             orphan: fields.flag("orphan")?,
             renewable: fields.flag("renewable")?,
             path_suffix: suffix.map(|texts| texts.concat()),
-            period: time(fields, "token_period", "period")?,
-            explicit_max_ttl: time(fields, "token_explicit_max_ttl", "explicit_max_ttl")?,
+            period: take_duration(fields, "token_period", "period")?,
+            explicit_max_ttl: take_duration(fields, "token_explicit_max_ttl", "explicit_max_ttl")?,
             num_uses: fields.count("token_num_uses")?,
-            bound_cidrs: bound.or(bound_before),
+            bound_cidrs: bound.or(legacy_bound),
             token_type: role_token_type(&fields.text("token_type")?)?.into(),
             no_default_policy: fields.flag("token_no_default_policy")?,
         })
@@ -113,8 +113,8 @@ impl HttpCall for v1::ReadTokenRoleRequest {
         Ok(Self { name: name(input) })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let role = answer.role.unwrap_or_default();
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let role = response.role.unwrap_or_default();
         let mut data = json!({
             "name": role.name,
             "allowed_policies": role.allowed_policies,
@@ -159,8 +159,8 @@ impl HttpCall for v1::ListTokenRolesRequest {
         })
     }
 
-    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
-        Reply::list(answer.names, &input.window, Vec::new())
+    fn to_reply(response: Self::Answer, input: &Input) -> Reply {
+        Reply::list(response.names, &input.window, Vec::new())
     }
 }
 
@@ -188,10 +188,10 @@ impl HttpCall for v1::GetTokenTuningRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        both(json!({
-            "default_lease_ttl": seconds(answer.default_lease_ttl.as_ref()),
-            "max_lease_ttl": seconds(answer.max_lease_ttl.as_ref()),
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        object_reply(json!({
+            "default_lease_ttl": seconds(response.default_lease_ttl.as_ref()),
+            "max_lease_ttl": seconds(response.max_lease_ttl.as_ref()),
             "description": "tokens",
             "force_no_cache": false,
             "token_type": "default-service",
@@ -206,8 +206,8 @@ impl HttpCall for v1::TidyTokensRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::started(answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::accepted(response.warnings)
     }
 }
 
@@ -218,7 +218,7 @@ impl HttpCall for v1::TidyLeasesRequest {
         Ok(Self {})
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::started(answer.warnings)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::accepted(response.warnings)
     }
 }

@@ -7,14 +7,14 @@ use tenure_proto::{Rpc, v1};
 
 use super::{
     HttpCall,
-    body::{Fields, Input, Pairs, json_text},
+    body::{Fields, Input, QueryParams, json_text},
     envelope::Reply,
-    route::{Route, of_method, read, write},
+    route::{Route, find_by_method, read, write},
     seconds, time, token,
 };
 use crate::{
     error::Error,
-    pipeline::wrap::{RenderedResponse, ResponseToRender, not_wrapped},
+    pipeline::wrap::{RenderedResponse, ResponseToRender, wrapping_unsupported},
 };
 
 /// Renders a response for wrapping, in the format of its call's HTTP route. If no route matches the
@@ -22,16 +22,17 @@ use crate::{
 pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>, Error> {
     // Over HTTP, a login is a write to a mount path, so it has no route of its own.
     if response.method == v1::LoginRequest::METHOD {
-        let answer: v1::LoginResponse = response.answer.into_message()?;
-        let auth = answer.auth.unwrap_or_default();
-        return Ok(token::login(auth, answer.warnings).into_rendered());
+        let login: v1::LoginResponse = response.response.into_message()?;
+        let auth = login.auth.unwrap_or_default();
+        return Ok(token::login(auth, login.warnings).into_rendered());
     }
     let path = format!("/v1/{}", response.path);
-    let (binding, pattern, captures) = of_method(response.method, &path).ok_or_else(not_wrapped)?;
+    let (binding, pattern, captures) =
+        find_by_method(response.method, &path).ok_or_else(wrapping_unsupported)?;
     let input = Input {
         pattern,
         captures,
-        query: Pairs::default(),
+        query: QueryParams::default(),
         fields: Fields::default(),
         bytes: Bytes::new(),
         content_type: None,
@@ -40,7 +41,7 @@ pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>
         window: response.window.clone(),
         request_id: String::new(),
     };
-    let reply = (binding.reply)(response.answer, &input)?;
+    let reply = (binding.reply)(response.response, &input)?;
     Ok(reply.into_rendered())
 }
 
@@ -54,8 +55,8 @@ impl HttpCall for v1::WrapRequest {
         })
     }
 
-    fn to_reply(mut answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::text(std::mem::take(&mut answer.data), 0, Vec::new())
+    fn to_reply(mut response: Self::Answer, _input: &Input) -> Reply {
+        Reply::text(std::mem::take(&mut response.data), 0, Vec::new())
     }
 }
 
@@ -67,8 +68,8 @@ impl HttpCall for v1::UnwrapRequest {
         Ok(Self { token })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::from_rendered(&answer.response)
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::from_rendered(&response.response)
     }
 }
 
@@ -86,11 +87,11 @@ impl HttpCall for v1::LookupWrappingRequest {
         Ok(Self { token })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
         Reply::data(json!({
-            "creation_path": answer.creation_path,
-            "creation_time": time(answer.creation_time.as_ref()),
-            "creation_ttl": seconds(answer.creation_ttl.as_ref()),
+            "creation_path": response.creation_path,
+            "creation_time": time(response.creation_time.as_ref()),
+            "creation_ttl": seconds(response.creation_ttl.as_ref()),
         }))
     }
 }
@@ -103,7 +104,7 @@ impl HttpCall for v1::RewrapRequest {
         Ok(Self { token })
     }
 
-    fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        Reply::wrapped(answer.wrap_info.unwrap_or_default())
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        Reply::wrapped(response.wrap_info.unwrap_or_default())
     }
 }

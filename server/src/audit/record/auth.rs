@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tenure_core::{
-    token::{Caller, TokenType},
+    token::{CallerToken, TokenType},
     types::PolicyName,
 };
 
-use super::{ROOT, Request, hashes::Hashes};
+use super::{AuditedRequest, ROOT, hashes::DeviceHasher};
 use crate::operations::timestamp;
 
 /// The token type recorded when there is no authenticated caller.
-pub(super) const NOBODY: &str = "default";
+pub(super) const DEFAULT_TOKEN_TYPE: &str = "default";
 
 #[derive(Default, Serialize)]
 pub(super) struct Auth<'a> {
@@ -42,9 +42,9 @@ pub(super) struct Auth<'a> {
 }
 
 impl Auth<'_> {
-    pub(super) fn nobody() -> Self {
+    pub(super) fn unauthenticated() -> Self {
         Self {
-            token_type: NOBODY,
+            token_type: DEFAULT_TOKEN_TYPE,
             ..Self::default()
         }
     }
@@ -54,19 +54,19 @@ impl Auth<'_> {
 pub(super) struct PolicyResults<'a> {
     pub(super) allowed: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) granting_policies: Vec<Granting<'a>>,
+    pub(super) granting_policies: Vec<GrantingPolicy<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) rule: Option<Rule<'a>>,
 }
 
 impl<'a> PolicyResults<'a> {
-    pub(super) fn new(allowed: bool, request: &Request<'a>) -> Self {
-        let granting = |name| Granting {
+    pub(super) fn new(allowed: bool, request: &AuditedRequest<'a>) -> Self {
+        let granting = |name| GrantingPolicy {
             name,
             namespace_id: ROOT,
             kind: "acl",
         };
-        let is_root = request.caller.is_some_and(Caller::is_root);
+        let is_root = request.caller.is_some_and(CallerToken::is_root);
         let rule = request.rule.and_then(|rule| {
             Some(Rule {
                 path: rule.path.as_deref()?,
@@ -88,7 +88,7 @@ impl<'a> PolicyResults<'a> {
 }
 
 #[derive(Serialize)]
-pub(super) struct Granting<'a> {
+pub(super) struct GrantingPolicy<'a> {
     pub(super) name: &'a str,
     pub(super) namespace_id: &'static str,
     #[serde(rename = "type")]
@@ -116,7 +116,7 @@ pub(super) struct RenderedAuth {
 }
 
 impl RenderedAuth {
-    pub(super) fn shown(&self, hashes: &Hashes) -> Auth<'_> {
+    pub(super) fn to_audited(&self, hashes: &DeviceHasher) -> Auth<'_> {
         Auth {
             client_token: Some(hashes.key.hash(&self.client_token)),
             accessor: Some(hashes.accessor(&self.accessor)),
@@ -131,7 +131,7 @@ impl RenderedAuth {
                 .map(|(name, value)| (name.as_str(), value.as_str()))
                 .collect(),
             entity_id: self.entity_id.clone().unwrap_or_default(),
-            token_type: self.token_type.as_deref().unwrap_or(NOBODY),
+            token_type: self.token_type.as_deref().unwrap_or(DEFAULT_TOKEN_TYPE),
             token_ttl: self.lease_duration,
             ..Auth::default()
         }
@@ -143,20 +143,24 @@ pub(super) fn names<'a>(policies: impl IntoIterator<Item = &'a PolicyName>) -> V
 }
 
 /// Builds the `auth` part from the caller and the authorization result.
-pub(super) fn auth<'a>(hashes: &Hashes, request: &Request<'a>, token: Option<String>) -> Auth<'a> {
+pub(super) fn auth<'a>(
+    hashes: &DeviceHasher,
+    request: &AuditedRequest<'a>,
+    token: Option<String>,
+) -> Auth<'a> {
     let results = request
         .allowed
         .map(|allowed| PolicyResults::new(allowed, request));
     let Some(caller) = request.caller else {
         return Auth {
             policy_results: results,
-            ..Auth::nobody()
+            ..Auth::unauthenticated()
         };
     };
     let (entry, record) = (caller.entry(), caller.entry().record());
-    let own = names(record.policies.iter());
+    let own_policies = names(record.policies.iter());
     let identity_policies = names(entry.entity_policies());
-    let mut policies = [&own[..], &identity_policies[..]].concat();
+    let mut policies = [&own_policies[..], &identity_policies[..]].concat();
     policies.sort_unstable();
     policies.dedup();
     Auth {
@@ -164,7 +168,7 @@ pub(super) fn auth<'a>(hashes: &Hashes, request: &Request<'a>, token: Option<Str
         accessor: (record.accessor.as_ref()).map(|accessor| hashes.accessor(accessor.as_str())),
         display_name: record.display_name.as_str(),
         policies,
-        token_policies: own,
+        token_policies: own_policies,
         identity_policies,
         metadata: record.meta.iter().collect(),
         entity_id: record.entity.map_or_else(String::new, |id| id.to_string()),

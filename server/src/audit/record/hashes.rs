@@ -3,20 +3,20 @@
 use std::borrow::Cow;
 
 use serde_json::value::RawValue;
-use tenure_backends::{AuditedFields, Shown};
+use tenure_backends::{AuditVisibility, AuditedFields};
 use tenure_core::{barrier::AuditKey, types::TokenId};
 
-use crate::audit::hashed::hashed;
+use crate::audit::hashed::hash_json;
 
 /// A device's HMAC key and hashing options.
-pub(super) struct Hashes {
+pub(super) struct DeviceHasher {
     pub(super) key: AuditKey,
-    pub(super) of_accessors: bool,
+    pub(super) hmac_accessor: bool,
 }
 
-impl Hashes {
+impl DeviceHasher {
     pub(super) fn accessor(&self, accessor: &str) -> String {
-        match self.of_accessors && !accessor.is_empty() {
+        match self.hmac_accessor && !accessor.is_empty() {
             true => self.key.hash(accessor),
             false => accessor.to_owned(),
         }
@@ -24,8 +24,8 @@ impl Hashes {
 
     /// Replaces the tokens in a path or message with their HMACs, or with a placeholder if there is
     /// no key.
-    pub(super) fn text<'t>(hashes: Option<&Self>, text: &'t str) -> Cow<'t, str> {
-        TokenId::hidden_in(text, |token| {
+    pub(super) fn redact_tokens<'t>(hashes: Option<&Self>, text: &'t str) -> Cow<'t, str> {
+        TokenId::redact(text, |token| {
             hashes.map_or_else(|| "(a token)".to_owned(), |hashes| hashes.key.hash(token))
         })
     }
@@ -33,14 +33,14 @@ impl Hashes {
     /// Hashes the values in a JSON object, except in fields that the mount exempts from hashing.
     pub(super) fn data(
         &self,
-        (text, is_answer): (&str, bool),
+        (text, is_response): (&str, bool),
         fields: Option<AuditedFields>,
-        in_clear: &[String],
+        non_hmac_keys: &[String],
     ) -> Option<Box<RawValue>> {
-        let shown = |name: &str| match in_clear.iter().any(|clear| clear == name) {
-            true => Shown::InClear,
-            false => fields.map_or(Shown::AllHashed, |fields| fields.shown(name)),
+        let treatment = |name: &str| match non_hmac_keys.iter().any(|key| key == name) {
+            true => AuditVisibility::InClear,
+            false => fields.map_or(AuditVisibility::AllHashed, |fields| fields.visibility(name)),
         };
-        RawValue::from_string(hashed(text, (&self.key, is_answer), shown)?).ok()
+        RawValue::from_string(hash_json(text, (&self.key, is_response), treatment)?).ok()
     }
 }

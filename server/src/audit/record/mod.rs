@@ -16,14 +16,14 @@ use tenure_core::{
     barrier::Barrier,
     policy::{DecidingRule, Operation},
     state::MountRecord,
-    token::Caller,
+    token::CallerToken,
 };
 use tenure_proto::v1;
 
 use self::{
     auth::{Auth, auth},
-    hashes::Hashes,
-    parts::{Lease, MountPart, RequestPart, ResponsePart, WrapPart, rendered},
+    hashes::DeviceHasher,
+    parts::{Lease, MountPart, RequestPart, ResponsePart, WrapPart, parse_response},
 };
 use super::call::AuditedHeader;
 use crate::config::AuditDevice;
@@ -33,7 +33,7 @@ const ROOT: &str = "root";
 
 /// Which records to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum RecordKind {
     /// The request record, written before the request has any effect.
     Request,
     /// The response record.
@@ -44,7 +44,7 @@ pub enum Record {
 
 /// The request details for a record. It has no `Debug`, because it holds secrets.
 #[derive(Default)]
-pub struct Request<'a> {
+pub struct AuditedRequest<'a> {
     /// The request ID, as it appears in logs.
     pub id: &'a str,
     /// The client's address and port.
@@ -52,7 +52,7 @@ pub struct Request<'a> {
     /// The token that the client presented, valid or not.
     pub token: Option<&'a str>,
     /// The authenticated caller.
-    pub caller: Option<&'a Caller>,
+    pub caller: Option<&'a CallerToken>,
     /// The requested operation.
     pub operation: Option<Operation>,
     /// The logical path.
@@ -75,9 +75,9 @@ pub struct Request<'a> {
 
 /// The result of a request. It has no `Debug`, because it holds secrets.
 #[derive(Default)]
-pub struct Outcome<'a> {
+pub struct AuditedOutcome<'a> {
     /// The response body, in its HTTP JSON form.
-    pub answer: Option<&'a [u8]>,
+    pub response_body: Option<&'a [u8]>,
     /// The wrapping token's details, if the response was wrapped.
     pub wrap_info: Option<&'a v1::WrapInfo>,
     /// The error message, if the request failed.
@@ -99,22 +99,24 @@ struct Line<'a> {
 
 /// Formats a request's records for one device, each ending with a newline. Without a barrier there
 /// is no HMAC key, so the records hold only the path, address and result.
-pub fn lines(
-    record: Record,
+pub fn format_records(
+    record: RecordKind,
     device: &AuditDevice,
     barrier: Option<&Barrier>,
-    request: &Request<'_>,
-    outcome: &Outcome<'_>,
+    request: &AuditedRequest<'_>,
+    outcome: &AuditedOutcome<'_>,
 ) -> Vec<u8> {
-    let hashes = barrier.map(|barrier| Hashes {
+    let hashes = barrier.map(|barrier| DeviceHasher {
         key: barrier.audit_key(&device.path),
-        of_accessors: device.hmac_accessor,
+        hmac_accessor: device.hmac_accessor,
     });
     let hashes = hashes.as_ref();
     let token = hashes.and_then(|hashes| Some(hashes.key.hash(request.token?)));
-    let auth = hashes.map_or_else(Auth::nobody, |hashes| auth(hashes, request, token.clone()));
+    let auth = hashes.map_or_else(Auth::unauthenticated, |hashes| {
+        auth(hashes, request, token.clone())
+    });
     let part = RequestPart::new(hashes, request, token.as_deref(), auth.accessor.as_deref());
-    let error = (outcome.error).map(|error| Hashes::text(hashes, error));
+    let error = (outcome.error).map(|error| DeviceHasher::redact_tokens(hashes, error));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
     let mut lines = Vec::with_capacity(2 << 10);
     let mut push = |kind, auth: &Auth<'_>, response, error| {
@@ -131,19 +133,22 @@ pub fn lines(
         let _ = serde_json::to_writer(&mut lines, &line);
         lines.push(b'\n');
     };
-    if record != Record::Response {
+    if record != RecordKind::Response {
         // The request record includes the error only if the request was not authorized.
-        let refused = error.as_deref().filter(|_| request.allowed != Some(true));
-        push("request", &auth, None, refused);
+        let denial = error.as_deref().filter(|_| request.allowed != Some(true));
+        push("request", &auth, None, denial);
     }
-    if record == Record::Request {
+    if record == RecordKind::Request {
         return lines;
     }
-    let rendered = outcome.answer.map(rendered).unwrap_or_default();
-    let given = hashes.zip(rendered.auth.as_ref());
-    let given = given.map(|(hashes, given)| given.shown(hashes));
+    let rendered = outcome
+        .response_body
+        .map(parse_response)
+        .unwrap_or_default();
+    let issued = hashes.zip(rendered.auth.as_ref());
+    let issued = issued.map(|(hashes, issued)| issued.to_audited(hashes));
     let response = ResponsePart {
-        auth: given.as_ref(),
+        auth: issued.as_ref(),
         mount: request.mount.map(MountPart::new),
         secret: rendered
             .lease_id
@@ -161,7 +166,7 @@ pub fn lines(
     };
     // For a login, the record describes the newly issued token.
     let auth = match request.caller {
-        None => given.as_ref().unwrap_or(&auth),
+        None => issued.as_ref().unwrap_or(&auth),
         Some(_) => &auth,
     };
     push("response", auth, Some(&response), error.as_deref());
@@ -170,18 +175,18 @@ pub fn lines(
 
 /// Returns the record used to test a device. It is the same as Vault's.
 pub fn test_line() -> Vec<u8> {
-    let request = Request {
+    let request = AuditedRequest {
         operation: Some(Operation::Update),
         path: "sys/audit/test",
-        ..Request::default()
+        ..AuditedRequest::default()
     };
     let device = AuditDevice::default();
-    lines(
-        Record::Request,
+    format_records(
+        RecordKind::Request,
         &device,
         None,
         &request,
-        &Outcome::default(),
+        &AuditedOutcome::default(),
     )
 }
 

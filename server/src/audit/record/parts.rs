@@ -4,14 +4,14 @@ use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr};
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use tenure_backends::Kind;
+use tenure_backends::MountKind;
 use tenure_core::state::MountRecord;
 use tenure_proto::v1;
 
 use super::{
-    ROOT, Request,
+    AuditedRequest, ROOT,
     auth::{Auth, RenderedAuth},
-    hashes::Hashes,
+    hashes::DeviceHasher,
 };
 use crate::audit::call::AuditedHeader;
 
@@ -35,8 +35,8 @@ impl<'a> MountPart<'a> {
             mount_type: &mount.backend,
             mount_accessor: &mount.accessor,
             mount_class: match mount.kind() {
-                Kind::Auth => "auth",
-                Kind::Secrets => "secret",
+                MountKind::Auth => "auth",
+                MountKind::Secrets => "secret",
             },
         }
     }
@@ -69,34 +69,35 @@ pub(super) struct RequestPart<'a> {
 
 impl<'a> RequestPart<'a> {
     pub(super) fn new(
-        hashes: Option<&Hashes>,
-        request: &Request<'a>,
+        hashes: Option<&DeviceHasher>,
+        request: &AuditedRequest<'a>,
         token: Option<&'a str>,
         accessor: Option<&'a str>,
     ) -> Self {
         let address: Option<SocketAddr> = request.remote.parse().ok();
-        let shown = |header: &AuditedHeader| match hashes {
+        let header_value = |header: &AuditedHeader| match hashes {
             Some(hashes) if header.hashed => hashes.key.hash(&header.value),
             _ => header.value.clone(),
         };
         let mut headers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for header in request.headers.iter().filter(|_| hashes.is_some()) {
             let values = headers.entry(&header.name).or_default();
-            values.push(shown(header));
+            values.push(header_value(header));
         }
-        let in_clear = request.mount.map_or(&[][..], |mount| &mount.audit.request);
+        let non_hmac_keys = request.mount.map_or(&[][..], |mount| &mount.audit.request);
         Self {
             id: request.id,
             operation: request
                 .operation
-                .map_or("read", |operation| operation.needs().as_str()),
+                .map_or("read", |operation| operation.required_capability().as_str()),
             mount: request.mount.map(MountPart::new),
             client_token: token,
             client_token_accessor: accessor,
             namespace: Namespace { id: ROOT },
-            path: Hashes::text(hashes, request.path),
-            data: hashes
-                .and_then(|hashes| hashes.data((request.data?, false), request.fields, in_clear)),
+            path: DeviceHasher::redact_tokens(hashes, request.path),
+            data: hashes.and_then(|hashes| {
+                hashes.data((request.data?, false), request.fields, non_hmac_keys)
+            }),
             remote_address: match address {
                 Some(address) => address.ip().to_string(),
                 None => request.remote.to_owned(),
@@ -141,7 +142,7 @@ pub(super) struct WrapPart<'a> {
 }
 
 impl<'a> WrapPart<'a> {
-    pub(super) fn new(hashes: &Hashes, info: &'a v1::WrapInfo) -> Self {
+    pub(super) fn new(hashes: &DeviceHasher, info: &'a v1::WrapInfo) -> Self {
         Self {
             ttl: info.ttl.as_ref().map_or(0, |ttl| ttl.seconds),
             token: hashes.key.hash(&info.token),
@@ -149,7 +150,7 @@ impl<'a> WrapPart<'a> {
             creation_time: info
                 .creation_time
                 .map_or_else(String::new, |at| at.to_string()),
-            creation_path: Hashes::text(Some(hashes), &info.creation_path),
+            creation_path: DeviceHasher::redact_tokens(Some(hashes), &info.creation_path),
             wrapped_accessor: hashes.accessor(&info.wrapped_accessor),
         }
     }
@@ -157,7 +158,7 @@ impl<'a> WrapPart<'a> {
 
 /// The audited fields of an HTTP JSON response, with or without Vault's envelope.
 #[derive(Default, Deserialize)]
-pub(super) struct Rendered<'a> {
+pub(super) struct ParsedResponse<'a> {
     #[serde(borrow)]
     pub(super) data: Option<&'a RawValue>,
     pub(super) lease_id: Option<String>,
@@ -166,14 +167,14 @@ pub(super) struct Rendered<'a> {
 }
 
 /// Parses a response body. JSON without an envelope is treated entirely as data.
-pub(super) fn rendered(answer: &[u8]) -> Rendered<'_> {
-    let whole: Option<&RawValue> = serde_json::from_slice(answer).ok();
-    let enveloped = serde_json::from_slice::<Rendered<'_>>(answer).ok();
+pub(super) fn parse_response(body: &[u8]) -> ParsedResponse<'_> {
+    let whole: Option<&RawValue> = serde_json::from_slice(body).ok();
+    let enveloped = serde_json::from_slice::<ParsedResponse<'_>>(body).ok();
     match enveloped.filter(|rendered| rendered.lease_id.is_some()) {
         Some(rendered) => rendered,
-        None => Rendered {
+        None => ParsedResponse {
             data: whole,
-            ..Rendered::default()
+            ..ParsedResponse::default()
         },
     }
 }

@@ -16,8 +16,8 @@ fn device(options: &[(&str, &str)]) -> AuditDevice {
     AuditDevice::new("dev", "file", "", options.collect(), true).unwrap()
 }
 
-fn request() -> Request<'static> {
-    Request {
+fn request() -> AuditedRequest<'static> {
+    AuditedRequest {
         id: "id",
         remote: "[::1]:9",
         token: Some("hvs.secret"),
@@ -26,11 +26,11 @@ fn request() -> Request<'static> {
         data: Some(r#"{"a":"value","n":1}"#),
         fields: Some(AuditedFields::default()),
         allowed: Some(true),
-        ..Request::default()
+        ..AuditedRequest::default()
     }
 }
 
-fn read(lines: &[u8]) -> Vec<Value> {
+fn parse_lines(lines: &[u8]) -> Vec<Value> {
     let lines = std::str::from_utf8(lines).unwrap().lines();
     lines
         .map(|line| {
@@ -44,19 +44,25 @@ fn read(lines: &[u8]) -> Vec<Value> {
 
 /// The field names match OpenBao 2.7.2.
 #[test]
-fn a_request_and_its_answer_are_two_lines() {
+fn request_and_response_are_two_lines() {
     let (barrier, device) = (barrier(), device(&[]));
-    let answer =
+    let body =
         br#"{"request_id":"","lease_id":"l/1","data":{"b":"value","at":"2026-12-23T12:00:00Z"},
         "warnings":["w"],"auth":{"client_token":"hvs.other","accessor":"acc","policies":["p"],
         "token_policies":["p"],"metadata":{"k":"v"},"lease_duration":60,"token_type":"service"}}"#;
-    let outcome = Outcome {
-        answer: Some(answer),
-        ..Outcome::default()
+    let outcome = AuditedOutcome {
+        response_body: Some(body),
+        ..AuditedOutcome::default()
     };
     let key = barrier.audit_key("dev");
-    let lines = lines(Record::Both, &device, Some(&barrier), &request(), &outcome);
-    let made = json!({
+    let lines = format_records(
+        RecordKind::Both,
+        &device,
+        Some(&barrier),
+        &request(),
+        &outcome,
+    );
+    let issued = json!({
         "client_token": key.hash("hvs.other"), "accessor": key.hash("acc"), "policies": ["p"],
         "token_policies": ["p"], "metadata": {"k": "v"}, "token_type": "service", "token_ttl": 60,
     });
@@ -65,36 +71,36 @@ fn a_request_and_its_answer_are_two_lines() {
         "namespace": {"id": "root"}, "path": "sys/x", "data": {"a": key.hash("value"), "n": 1},
         "remote_address": "::1", "remote_port": 9,
     });
-    let wanted = [
+    let expected = [
         json!({
             "type": "request", "request": request,
             "auth": {"policy_results": {"allowed": true}, "token_type": "default"},
         }),
         json!({
-            "type": "response", "request": request, "auth": made,
+            "type": "response", "request": request, "auth": issued,
             "response": {
-                "auth": made, "secret": {"lease_id": "l/1"}, "warnings": ["w"],
+                "auth": issued, "secret": {"lease_id": "l/1"}, "warnings": ["w"],
                 "data": {"b": key.hash("value"), "at": "2026-12-23T12:00:00Z"},
             },
         }),
     ];
-    assert_eq!(read(&lines), wanted);
+    assert_eq!(parse_lines(&lines), expected);
 }
 
 #[test]
-fn without_a_key_there_is_no_value() {
-    let outcome = Outcome {
-        answer: Some(br#"{"lease_id":"","data":{"a":"value"}}"#),
+fn records_without_a_key_omit_values() {
+    let outcome = AuditedOutcome {
+        response_body: Some(br#"{"lease_id":"","data":{"a":"value"}}"#),
         error: Some("refused"),
-        ..Outcome::default()
+        ..AuditedOutcome::default()
     };
-    let lines = lines(Record::Both, &device(&[]), None, &request(), &outcome);
+    let lines = format_records(RecordKind::Both, &device(&[]), None, &request(), &outcome);
     let text = String::from_utf8(lines.clone()).unwrap();
     assert!(
         !text.contains("value") && !text.contains("hvs") && !text.contains("hmac"),
         "{text}"
     );
-    let response = &read(&lines)[1];
+    let response = &parse_lines(&lines)[1];
     assert_eq!(response["request"]["path"], "sys/x");
     assert_eq!(response["request"]["remote_address"], "::1");
     assert_eq!(response["error"], "refused");
@@ -102,23 +108,23 @@ fn without_a_key_there_is_no_value() {
 
 /// An unauthorized request has no field settings, so even a number may be a secret.
 #[test]
-fn tokens_in_paths_and_values_of_strangers_are_hashed() {
+fn tokens_in_paths_and_unauthorized_values_are_hashed() {
     let (barrier, device) = (barrier(), device(&[]));
-    let request = Request {
+    let request = AuditedRequest {
         path: "auth/token/revoke/hvs.live",
         data: Some(r#"{"pin":1234}"#),
         fields: None,
         allowed: None,
         ..request()
     };
-    let outcome = Outcome {
+    let outcome = AuditedOutcome {
         error: Some("nothing at auth/token/revoke/hvs.live"),
-        ..Outcome::default()
+        ..AuditedOutcome::default()
     };
     let key = barrier.audit_key("dev");
     let token = key.hash("hvs.live");
-    for line in read(&lines(
-        Record::Both,
+    for line in parse_lines(&format_records(
+        RecordKind::Both,
         &device,
         Some(&barrier),
         &request,
@@ -134,22 +140,22 @@ fn tokens_in_paths_and_values_of_strangers_are_hashed() {
             format!("nothing at auth/token/revoke/{token}")
         );
     }
-    let sealed = lines(Record::Both, &device, None, &request, &outcome);
+    let sealed = format_records(RecordKind::Both, &device, None, &request, &outcome);
     assert!(!String::from_utf8(sealed).unwrap().contains("hvs"));
 }
 
 #[test]
-fn options_of_a_device_count() {
+fn prefix_and_hmac_accessor_options_apply() {
     let device = device(&[("prefix", "@pre "), ("hmac_accessor", "false")]);
-    let outcome = Outcome {
-        answer: Some(
+    let outcome = AuditedOutcome {
+        response_body: Some(
             br#"{"lease_id":"","auth":{"client_token":"t","accessor":"acc","policies":[]}}"#,
         ),
-        ..Outcome::default()
+        ..AuditedOutcome::default()
     };
     let barrier = barrier();
-    let lines = lines(
-        Record::Response,
+    let lines = format_records(
+        RecordKind::Response,
         &device,
         Some(&barrier),
         &request(),

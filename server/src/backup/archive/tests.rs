@@ -15,34 +15,34 @@ fn frames() -> Vec<Bytes> {
 }
 
 async fn packed(frames: Vec<Result<Bytes, Status>>) -> (Vec<u8>, bool) {
-    let mut pieces = pack(Box::pin(stream::iter(frames)));
+    let mut chunks = pack(Box::pin(stream::iter(frames)));
     let mut all = Vec::new();
-    while let Some(piece) = pieces.next().await {
-        let Ok(piece) = piece else {
+    while let Some(chunk) = chunks.next().await {
+        let Ok(chunk) = chunk else {
             assert!(
-                pieces.next().await.is_none(),
+                chunks.next().await.is_none(),
                 "the stream continued after an error"
             );
             return (all, false);
         };
-        all.extend_from_slice(&piece);
+        all.extend_from_slice(&chunk);
     }
     (all, true)
 }
 
-async fn whole() -> (Vec<u8>, Vec<u8>) {
-    let (archive, is_whole) = packed(frames().into_iter().map(Ok).collect()).await;
-    assert!(is_whole);
+async fn complete_archive() -> (Vec<u8>, Vec<u8>) {
+    let (archive, is_complete) = packed(frames().into_iter().map(Ok).collect()).await;
+    assert!(is_complete);
     (archive, frames().concat())
 }
 
-fn unpacked(bytes: &[u8], cut: usize) -> Result<Vec<u8>, FormatError> {
+fn unpacked(bytes: &[u8], chunk_size: usize) -> Result<Vec<u8>, FormatError> {
     let mut unpacker = Unpacker::default();
     let mut all = Vec::new();
-    for some in bytes.chunks(cut) {
-        unpacker.push(some);
-        while let Some(piece) = unpacker.piece()? {
-            all.extend_from_slice(&piece);
+    for slice in bytes.chunks(chunk_size) {
+        unpacker.push(slice);
+        while let Some(chunk) = unpacker.next_chunk()? {
+            all.extend_from_slice(&chunk);
         }
     }
     unpacker.finish()?;
@@ -60,18 +60,21 @@ fn archive(members: &[(&str, &[u8])]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_archive_holds_the_file_and_a_bare_file_is_one_too() {
-    let (archive, file) = whole().await;
-    for cut in [1, 2, 7, BLOCK, 5_000, archive.len()] {
-        assert!(unpacked(&archive, cut).unwrap() == file, "{cut}");
-        assert!(unpacked(&file, cut).unwrap() == file, "{cut}");
+async fn archives_and_raw_files_unpack_to_the_snapshot() {
+    let (archive, file) = complete_archive().await;
+    for chunk_size in [1, 2, 7, BLOCK, 5_000, archive.len()] {
+        assert!(
+            unpacked(&archive, chunk_size).unwrap() == file,
+            "{chunk_size}"
+        );
+        assert!(unpacked(&file, chunk_size).unwrap() == file, "{chunk_size}");
     }
 }
 
 /// The system's `tar` can list the archive, and the checksum member comes last.
 #[tokio::test]
-async fn tar_reads_it() {
-    let (archive, _) = whole().await;
+async fn tar_can_list_the_archive() {
+    let (archive, _) = complete_archive().await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), archive).unwrap();
     let listed = std::process::Command::new("tar")
@@ -84,33 +87,33 @@ async fn tar_reads_it() {
     let names: Vec<_> = names.lines().collect();
     assert_eq!(names.len(), frames().len());
     assert_eq!(names.first(), Some(&"state/000001"));
-    assert_eq!(names.last(), Some(&LAST));
+    assert_eq!(names.last(), Some(&LAST_MEMBER));
 }
 
 #[tokio::test]
-async fn what_broke_off_is_no_archive() {
+async fn truncated_archive_is_rejected() {
     for count in 0..frames().len() {
         let mut sent: Vec<_> = frames().into_iter().take(count).map(Ok).collect();
         sent.push(Err(Error::internal("broken off").into()));
-        let (archive, is_whole) = packed(sent).await;
-        assert!(!is_whole && unpacked(&archive, 512).is_err());
-        let last = LAST.as_bytes();
-        assert!(!archive.windows(last.len()).any(|some| some == last));
+        let (archive, is_complete) = packed(sent).await;
+        assert!(!is_complete && unpacked(&archive, 512).is_err());
+        let last = LAST_MEMBER.as_bytes();
+        assert!(!archive.windows(last.len()).any(|slice| slice == last));
     }
-    let (nothing, is_whole) = packed(Vec::new()).await;
-    assert!(nothing.is_empty() && !is_whole);
-    let (archive, _) = whole().await;
+    let (nothing, is_complete) = packed(Vec::new()).await;
+    assert!(nothing.is_empty() && !is_complete);
+    let (archive, _) = complete_archive().await;
     for length in (0..archive.len()).step_by(97).chain([archive.len() - 1]) {
-        let cut = unpacked(&archive[..length], 4_096);
-        assert_eq!(cut.err(), Some(FormatError::CutOff), "{length}");
+        let truncated = unpacked(&archive[..length], 4_096);
+        assert_eq!(truncated.err(), Some(FormatError::Truncated), "{length}");
     }
     let longer = [archive.as_slice(), b"x"].concat();
     assert!(unpacked(&longer, 4_096).is_err());
 }
 
 #[tokio::test]
-async fn a_changed_archive_is_refused_or_holds_the_same() {
-    let (archive, file) = whole().await;
+async fn corrupt_archive_is_rejected_or_has_same_content() {
+    let (archive, file) = complete_archive().await;
     // Skip the two bytes of the gzip magic number.
     for at in (2..archive.len()).step_by(53) {
         let mut changed = archive.clone();
@@ -122,27 +125,34 @@ async fn a_changed_archive_is_refused_or_holds_the_same() {
 }
 
 #[test]
-fn archives_of_others_are_refused() {
-    let peers = [("meta.json", &b"{}"[..]), ("state.bin", b"x"), (LAST, b"x")];
+fn foreign_archives_are_rejected() {
+    let vault_members = [
+        ("meta.json", &b"{}"[..]),
+        ("state.bin", b"x"),
+        (LAST_MEMBER, b"x"),
+    ];
     for foreign in [
-        archive(&peers),
-        archive(&[("../state/000001", b"x"), (LAST, b"x")]),
-        archive(&[("/etc/passwd", b"x"), (LAST, b"x")]),
+        archive(&vault_members),
+        archive(&[("../state/000001", b"x"), (LAST_MEMBER, b"x")]),
+        archive(&[("/etc/passwd", b"x"), (LAST_MEMBER, b"x")]),
     ] {
-        assert_eq!(unpacked(&foreign, 100).err(), Some(FormatError::NotOne));
+        assert_eq!(
+            unpacked(&foreign, 100).err(),
+            Some(FormatError::NotASnapshot)
+        );
     }
     let mut noise = GzEncoder::new(Vec::new(), Compression::fast());
     noise.write_all(&[b'x'; 3 * BLOCK]).unwrap();
     let noise = noise.finish().unwrap();
-    assert_eq!(unpacked(&noise, 100).err(), Some(FormatError::NotOne));
+    assert_eq!(unpacked(&noise, 100).err(), Some(FormatError::NotASnapshot));
     assert!(unpacked(&[0x1f, 0x8b, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10], 100).is_err());
     // An archive repacked by hand has `./` prefixes and more padding.
-    let again = archive(&[("./state/1", b"Ta"), ("./SHA256SUMS.sealed", b"b")]);
-    assert_eq!(unpacked(&again, 100).unwrap(), b"Tab");
+    let repacked = archive(&[("./state/1", b"Ta"), ("./SHA256SUMS.sealed", b"b")]);
+    assert_eq!(unpacked(&repacked, 100).unwrap(), b"Tab");
 }
 
 #[test]
-fn what_unpacks_to_much_does_so_little_by_little() {
+fn decompression_bomb_is_unpacked_in_bounded_chunks() {
     let mut packer = Packer {
         gzip: GzEncoder::new(Vec::new(), Compression::best()),
         ..Packer::default()
@@ -155,9 +165,9 @@ fn what_unpacks_to_much_does_so_little_by_little() {
     let mut unpacker = Unpacker::default();
     unpacker.push(&bomb);
     let mut total = 0;
-    while let Some(piece) = unpacker.piece().unwrap() {
-        assert!(piece.len() <= SNAPSHOT_UNPACKED_BYTES);
-        total += piece.len();
+    while let Some(chunk) = unpacker.next_chunk().unwrap() {
+        assert!(chunk.len() <= SNAPSHOT_UNPACKED_BYTES);
+        total += chunk.len();
     }
     assert_eq!(total, size);
 }

@@ -1,38 +1,40 @@
 //! The keys of the audit stanzas.
 
-use tenure_edge::config::keys::Foreign::{Ignored, Refused, RefusedUnless, RefusedUnlessFalse};
-use tenure_edge::config::keys::{PATH, TEXT, Table, Takes, key, none};
+use tenure_edge::config::keys::UnsupportedKey::{
+    Ignored, Rejected, RejectedUnless, RejectedUnlessFalse,
+};
+use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, none};
 
 /// `audit "file" "name"`, `audit "stdout" "name"`.
-pub const AUDIT: Table = Table {
+pub const AUDIT: KeyTable = KeyTable {
     stanza: "audit \"file\" \"name\"",
     about: "An audit device on this node. Every request is recorded, or else rejected \
          (`docs/audit.md`). `audit \"stdout\" \"name\"` writes to standard output. Configure \
          the same devices on all nodes, because a device's name determines its HMAC key. \
          SIGHUP reloads the devices and reopens their files.",
     keys: &[
-        key("description", TEXT, none, "Human-readable description of the device."),
+        key(
+            "description",
+            TEXT,
+            none,
+            "Human-readable description of the device.",
+        ),
         key(
             "path",
             TEXT,
             || "the stanza's name, or else its type".into(),
             "Name of the device, if it is not given as a label after the type.",
         ),
-        key(
-            "options",
-            Takes::Stanza,
-            none,
-            "Options of the device.",
-        ),
+        key("options", ValueType::Stanza, none, "Options of the device."),
     ],
-    foreign: &[(
+    unsupported: &[(
         "local",
         Ignored("each node loads its own audit devices from its configuration"),
     )],
 };
 
 /// `options` of an audit device.
-pub const AUDIT_OPTIONS: Table = Table {
+pub const AUDIT_OPTIONS: KeyTable = KeyTable {
     stanza: "audit \"file\" \"name\": options",
     about: "Options of an audit device.",
     keys: &[
@@ -46,7 +48,7 @@ pub const AUDIT_OPTIONS: Table = Table {
         ),
         key(
             "hmac_accessor",
-            Takes::Flag,
+            ValueType::Flag,
             || "true".into(),
             "Hash token accessors too.",
         ),
@@ -57,23 +59,26 @@ pub const AUDIT_OPTIONS: Table = Table {
             "Prefix for each line. Requires `allow_audit_log_prefixing`.",
         ),
     ],
-    foreign: &[
+    unsupported: &[
         (
             "log_raw",
-            RefusedUnlessFalse("secrets are never logged in plain text"),
+            RejectedUnlessFalse("secrets are never logged in plain text"),
         ),
         (
             "mode",
-            RefusedUnless("0600", "only the server's user may access the audit log"),
+            RejectedUnless("0600", "only the server's user may access the audit log"),
         ),
         (
             "format",
-            RefusedUnless("json", "records are always JSON, one per line"),
+            RejectedUnless("json", "records are always JSON, one per line"),
         ),
-        ("elide_list_responses", Ignored("long lists are always truncated")),
+        (
+            "elide_list_responses",
+            Ignored("long lists are always truncated"),
+        ),
         (
             "address",
-            Refused("write to a file or to standard output, and use a log collector"),
+            Rejected("write to a file or to standard output, and use a log collector"),
         ),
     ],
 };

@@ -1,44 +1,44 @@
 //! The server-only listener keys, appended to the keys that the server and the agent share.
 
-use tenure_edge::config::keys::Foreign::{Ignored, RefusedUnless, RefusedUnlessFalse};
+use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnless, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    self, ADDRESS, Foreign, ForeignKeys, Key, Table, Takes, joined, key,
+    self, ADDRESS, ConfigKey, KeyTable, UnsupportedKey, UnsupportedKeys, ValueType, joined, key,
 };
 
 /// `listener "tcp"`.
-pub const LISTENER: Table = Table {
-    keys: &joined::<Key, { keys::LISTENER.keys.len() + TCP.len() }>(keys::LISTENER.keys, TCP),
-    foreign: &joined::<(&str, Foreign), { keys::LISTENER.foreign.len() + OF_AGENTS.len() }>(
-        keys::LISTENER.foreign,
-        OF_AGENTS,
-    ),
+pub const LISTENER: KeyTable = KeyTable {
+    keys: &joined::<ConfigKey, { keys::LISTENER.keys.len() + TCP.len() }>(keys::LISTENER.keys, TCP),
+    unsupported: &joined::<
+        (&str, UnsupportedKey),
+        { keys::LISTENER.unsupported.len() + AGENT_KEYS.len() },
+    >(keys::LISTENER.unsupported, AGENT_KEYS),
     ..keys::LISTENER
 };
 
 /// `listener "unix"`.
-pub const SOCKET: Table = Table {
-    keys: &joined::<Key, { keys::SOCKET.keys.len() + UNIX.len() }>(keys::SOCKET.keys, UNIX),
-    foreign: &joined::<(&str, Foreign), { keys::SOCKET.foreign.len() + OF_AGENTS.len() }>(
-        keys::SOCKET.foreign,
-        OF_AGENTS,
-    ),
+pub const SOCKET: KeyTable = KeyTable {
+    keys: &joined::<ConfigKey, { keys::SOCKET.keys.len() + UNIX.len() }>(keys::SOCKET.keys, UNIX),
+    unsupported: &joined::<
+        (&str, UnsupportedKey),
+        { keys::SOCKET.unsupported.len() + AGENT_KEYS.len() },
+    >(keys::SOCKET.unsupported, AGENT_KEYS),
     ..keys::SOCKET
 };
 
 /// Keys that apply only to an agent's listeners.
-const OF_AGENTS: ForeignKeys = &[
+const AGENT_KEYS: UnsupportedKeys = &[
     (
         "require_request_header",
-        RefusedUnlessFalse("the server does not require the X-Vault-Request header"),
+        RejectedUnlessFalse("the server does not require the X-Vault-Request header"),
     ),
     (
         "role",
-        RefusedUnless("default", "server listeners serve only the client API"),
+        RejectedUnless("default", "server listeners serve only the client API"),
     ),
     ("agent_api", Ignored("it applies only to an agent")),
 ];
 
-const TCP: &[Key] = &[
+const TCP: &[ConfigKey] = &[
     key(
         "cluster_address",
         ADDRESS,
@@ -49,7 +49,7 @@ const TCP: &[Key] = &[
     GENERATE_ROOT,
 ];
 
-const UNIX: &[Key] = &[
+const UNIX: &[ConfigKey] = &[
     key(
         "cluster_address",
         ADDRESS,
@@ -60,16 +60,16 @@ const UNIX: &[Key] = &[
     GENERATE_ROOT,
 ];
 
-const REKEY: Key = key(
+const REKEY: ConfigKey = key(
     "disable_unauthed_rekey_endpoints",
-    Takes::Flag,
+    ValueType::Flag,
     || "true".into(),
     "If `false`, anyone who can reach this listener can start a rekey without a token.",
 );
 
-const GENERATE_ROOT: Key = key(
+const GENERATE_ROOT: ConfigKey = key(
     "disable_unauthed_generate_root_endpoints",
-    Takes::Flag,
+    ValueType::Flag,
     || "true".into(),
     "If `false`, anyone who can reach this listener can start root token generation without \
      a token.",

@@ -7,7 +7,7 @@ mod seal;
 mod storage;
 mod top;
 
-use tenure_edge::config::keys::Table;
+use tenure_edge::config::keys::KeyTable;
 
 pub use audit::{AUDIT, AUDIT_OPTIONS};
 pub use listener::{LISTENER, SOCKET};
@@ -16,7 +16,7 @@ pub use storage::{INMEM, PERFORMANCE, RAFT, RETRY_JOIN};
 pub use top::{TOP, VARIABLES};
 
 /// All tables, in the order of the documentation.
-pub const TABLES: &[&Table] = &[
+pub const TABLES: &[&KeyTable] = &[
     &TOP,
     &LISTENER,
     &SOCKET,

@@ -1,8 +1,8 @@
 //! The keys of the `seal` and `telemetry` stanzas.
 
-use tenure_edge::config::keys::Foreign::{Ignored, Refused, RefusedUnlessFalse};
+use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    ADDRESS, ForeignKeys, PATH, SECRET, TEXT, Table, Takes, URL, key, needed, no, none,
+    ADDRESS, KeyTable, PATH, SECRET, TEXT, URL, UnsupportedKeys, ValueType, key, needed, no, none,
 };
 
 const NO_PLUGINS: &str = "Tenure does not support plugins";
@@ -10,11 +10,16 @@ const SINKS: &str = "metrics are not pushed; set prometheus_address and scrape t
 const HEALTH_CHECKS: &str = "the seal provider is contacted only when needed";
 
 /// `seal "static"`.
-pub const SEAL_STATIC: Table = Table {
+pub const SEAL_STATIC: KeyTable = KeyTable {
     stanza: "seal \"static\"",
     about: "Auto-unseal with a locally stored key.",
     keys: &[
-        key("current_key_id", TEXT, needed, "Identifier of the current key."),
+        key(
+            "current_key_id",
+            TEXT,
+            needed,
+            "Identifier of the current key.",
+        ),
         key(
             "current_key",
             SECRET,
@@ -34,11 +39,11 @@ pub const SEAL_STATIC: Table = Table {
             "The previous key, during a key change.",
         ),
     ],
-    foreign: SEAL_OF_OTHERS,
+    unsupported: FOREIGN_SEAL_KEYS,
 };
 
 /// `seal "transit"`.
-pub const SEAL_TRANSIT: Table = Table {
+pub const SEAL_TRANSIT: KeyTable = KeyTable {
     stanza: "seal \"transit\"",
     about: "Auto-unseal with the transit engine of another server.",
     keys: &[
@@ -59,7 +64,7 @@ pub const SEAL_TRANSIT: Table = Table {
         key("namespace", TEXT, none, "Namespace of the transit engine."),
         key(
             "disable_renewal",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Do not renew the token, because another process renews it.",
         ),
@@ -69,8 +74,18 @@ pub const SEAL_TRANSIT: Table = Table {
             || "the system trust store".into(),
             "PEM file with the CA certificates that verify the transit server.",
         ),
-        key("tls_client_cert", PATH, none, "PEM file with the client certificate."),
-        key("tls_client_key", PATH, none, "PEM file with the client certificate's private key."),
+        key(
+            "tls_client_cert",
+            PATH,
+            none,
+            "PEM file with the client certificate.",
+        ),
+        key(
+            "tls_client_key",
+            PATH,
+            none,
+            "PEM file with the client certificate's private key.",
+        ),
         key(
             "tls_server_name",
             TEXT,
@@ -78,11 +93,11 @@ pub const SEAL_TRANSIT: Table = Table {
             "Name to verify in the server's certificate.",
         ),
     ],
-    foreign: SEAL_OF_OTHERS,
+    unsupported: FOREIGN_SEAL_KEYS,
 };
 
 /// `seal "awskms"`.
-pub const SEAL_AWSKMS: Table = Table {
+pub const SEAL_AWSKMS: KeyTable = KeyTable {
     stanza: "seal \"awskms\"",
     about: "Auto-unseal with an AWS KMS key. The node's AWS credentials must allow encrypting \
          and decrypting with it.",
@@ -124,19 +139,19 @@ pub const SEAL_AWSKMS: Table = Table {
             "Session token for temporary credentials.",
         ),
     ],
-    foreign: SEAL_OF_OTHERS,
+    unsupported: FOREIGN_SEAL_KEYS,
 };
 
 /// `seal "shamir"`.
-pub const SEAL_SHAMIR: Table = Table {
+pub const SEAL_SHAMIR: KeyTable = KeyTable {
     stanza: "seal \"shamir\"",
     about: "Unseal with key shares. This is the same as having no `seal` stanza.",
     keys: &[],
-    foreign: SEAL_OF_OTHERS,
+    unsupported: FOREIGN_SEAL_KEYS,
 };
 
 /// `telemetry`.
-pub const TELEMETRY: Table = Table {
+pub const TELEMETRY: KeyTable = KeyTable {
     stanza: "telemetry",
     about: "Metrics settings.",
     keys: &[key(
@@ -146,22 +161,24 @@ pub const TELEMETRY: Table = Table {
         "Address that serves `/metrics`, without TLS. A bare port, such as `\":9200\"`, \
          binds to loopback.",
     )],
-    foreign: TELEMETRY_OF_OTHERS,
+    unsupported: FOREIGN_TELEMETRY_KEYS,
 };
 
 /// Seal keys of Vault and OpenBao that Tenure ignores or rejects.
-const SEAL_OF_OTHERS: ForeignKeys = &[
+const FOREIGN_SEAL_KEYS: UnsupportedKeys = &[
     (
         "disabled",
-        RefusedUnlessFalse("a cluster keeps the seal type that it was initialized with"),
+        RejectedUnlessFalse("a cluster keeps the seal type that it was initialized with"),
     ),
     (
         "tls_skip_verify",
-        RefusedUnlessFalse("an unverified server could obtain the root key; set tls_ca_cert instead"),
+        RejectedUnlessFalse(
+            "an unverified server could obtain the root key; set tls_ca_cert instead",
+        ),
     ),
     ("priority", Ignored("only one seal is supported")),
     ("name", Ignored("only one seal is supported")),
-    ("purpose", Refused("only one seal is supported")),
+    ("purpose", Rejected("only one seal is supported")),
     (
         "key_id_prefix",
         Ignored("the ciphertext identifies its own key"),
@@ -170,11 +187,11 @@ const SEAL_OF_OTHERS: ForeignKeys = &[
     ("health_check_timeout", Ignored(HEALTH_CHECKS)),
     ("health_check_interval", Ignored(HEALTH_CHECKS)),
     ("health_check_interval_unhealthy", Ignored(HEALTH_CHECKS)),
-    ("plugin", Refused(NO_PLUGINS)),
+    ("plugin", Rejected(NO_PLUGINS)),
 ];
 
 /// Telemetry keys of Vault and OpenBao that Tenure ignores.
-const TELEMETRY_OF_OTHERS: ForeignKeys = &[
+const FOREIGN_TELEMETRY_KEYS: UnsupportedKeys = &[
     (
         "prometheus_retention_time",
         Ignored("metrics are retained for the lifetime of the process"),
@@ -188,7 +205,10 @@ const TELEMETRY_OF_OTHERS: ForeignKeys = &[
         Ignored("add the instance label in the scraper"),
     ),
     ("usage_gauge_period", Ignored("gauges are always current")),
-    ("maximum_gauge_cardinality", Ignored("label cardinality is already bounded")),
+    (
+        "maximum_gauge_cardinality",
+        Ignored("label cardinality is already bounded"),
+    ),
     (
         "lease_metrics_epsilon",
         Ignored("leases are counted exactly"),
@@ -207,7 +227,10 @@ const TELEMETRY_OF_OTHERS: ForeignKeys = &[
     ),
     ("filter_default", Ignored("filter metrics in the scraper")),
     ("prefix_filter", Ignored("filter metrics in the scraper")),
-    ("metrics_prefix", Ignored("metric names always start with tenure_")),
+    (
+        "metrics_prefix",
+        Ignored("metric names always start with tenure_"),
+    ),
     (
         "unauthenticated_metrics_access",
         Ignored("anyone who can reach prometheus_address can read metrics"),

@@ -1,21 +1,23 @@
 //! The keys of the storage stanzas.
 
-use tenure_edge::config::keys::Foreign::{Ignored, Refused, RefusedUnlessFalse};
+use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    ForeignKeys, PATH, TEXT, Table, Takes, URL, key, needed, no, none,
+    KeyTable, PATH, TEXT, URL, UnsupportedKeys, ValueType, key, needed, no, none,
 };
 use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 
 use crate::config::defaults;
 
-const TIMING: Takes = Takes::Number(*defaults::TIMING_MS.start(), *defaults::TIMING_MS.end());
-const RAFT_TUNING: &str = "Tenure's Raft storage has different settings; see the performance stanza";
+const TIMING: ValueType =
+    ValueType::Number(*defaults::TIMING_MS.start(), *defaults::TIMING_MS.end());
+const RAFT_TUNING: &str =
+    "Tenure's Raft storage has different settings; see the performance stanza";
 const AUTOPILOT: &str = "Tenure has no autopilot; learners become voters once they catch up";
 const PINNED: &str = "nodes authenticate each other with pinned keys";
-const AT_THE_TOP: &str = "set it at the top level of the file";
+const TOP_LEVEL_ONLY: &str = "set it at the top level of the file";
 
 /// `storage "raft"`.
-pub const RAFT: Table = Table {
+pub const RAFT: KeyTable = KeyTable {
     stanza: "storage \"raft\"",
     about: "The node's Raft storage.",
     keys: &[
@@ -33,20 +35,20 @@ pub const RAFT: Table = Table {
         ),
         key(
             "retry_join",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "A node to contact in order to join the cluster; use one stanza for each. They \
              are tried until one admits this node.",
         ),
         key(
             "performance",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "Raft heartbeat and election timing.",
         ),
         key(
             "snapshot_threshold_bytes",
-            Takes::Number(
+            ValueType::Number(
                 *defaults::SNAPSHOT_THRESHOLD_BYTES_RANGE.start(),
                 *defaults::SNAPSHOT_THRESHOLD_BYTES_RANGE.end(),
             ),
@@ -55,14 +57,14 @@ pub const RAFT: Table = Table {
         ),
         key(
             "join_token_required",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Require a join token from new nodes. The ability to unseal is then not enough \
              to join.",
         ),
         key(
             "trailing_logs",
-            Takes::Number(
+            ValueType::Number(
                 *defaults::TRAILING_LOGS_RANGE.start(),
                 *defaults::TRAILING_LOGS_RANGE.end(),
             ),
@@ -71,11 +73,11 @@ pub const RAFT: Table = Table {
              log exceeds 128 MiB.",
         ),
     ],
-    foreign: STORAGE_OF_OTHERS,
+    unsupported: FOREIGN_STORAGE_KEYS,
 };
 
 /// `performance`.
-pub const PERFORMANCE: Table = Table {
+pub const PERFORMANCE: KeyTable = KeyTable {
     stanza: "performance",
     about: "In `storage \"raft\"`: Raft's timing. Use the same values on all nodes.",
     keys: &[
@@ -98,11 +100,11 @@ pub const PERFORMANCE: Table = Table {
             "Longest election timeout, and the leader's lease. Raise it for slower disks or links; failover takes about this long.",
         ),
     ],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// `retry_join`.
-pub const RETRY_JOIN: Table = Table {
+pub const RETRY_JOIN: KeyTable = KeyTable {
     stanza: "retry_join",
     about: "In `storage \"raft\"`: a node to contact in order to join the cluster. One of the \
          two addresses is required.",
@@ -110,7 +112,7 @@ pub const RETRY_JOIN: Table = Table {
         key("leader_api_addr", URL, none, "API address of the node."),
         key(
             "leader_peer_addr",
-            Takes::Text("host and port"),
+            ValueType::Text("host and port"),
             || "the host of `leader_api_addr`, with the next port".into(),
             "Peer address of the node.",
         ),
@@ -122,19 +124,19 @@ pub const RETRY_JOIN: Table = Table {
              unsealed.",
         ),
     ],
-    foreign: RETRY_JOIN_OF_OTHERS,
+    unsupported: FOREIGN_RETRY_JOIN_KEYS,
 };
 
 /// `storage "inmem"`.
-pub const INMEM: Table = Table {
+pub const INMEM: KeyTable = KeyTable {
     stanza: "storage \"inmem\"",
     about: "Stores data in a temporary directory that is deleted when the server exits.",
     keys: &[],
-    foreign: &[],
+    unsupported: &[],
 };
 
 /// Storage keys of Vault and OpenBao that Tenure ignores or rejects.
-const STORAGE_OF_OTHERS: ForeignKeys = &[
+const FOREIGN_STORAGE_KEYS: UnsupportedKeys = &[
     ("performance_multiplier", Ignored(RAFT_TUNING)),
     (
         "snapshot_threshold",
@@ -144,7 +146,10 @@ const STORAGE_OF_OTHERS: ForeignKeys = &[
     ("snapshot_delay", Ignored(RAFT_TUNING)),
     ("apply_delay", Ignored(RAFT_TUNING)),
     ("raft_log_batch_size", Ignored(RAFT_TUNING)),
-    ("max_entry_size", Ignored("the maximum entry size is not configurable")),
+    (
+        "max_entry_size",
+        Ignored("the maximum entry size is not configurable"),
+    ),
     (
         "max_transaction_size",
         Ignored("the maximum transaction size is not configurable"),
@@ -162,18 +167,24 @@ const STORAGE_OF_OTHERS: ForeignKeys = &[
     ("server_stabilization_time", Ignored(AUTOPILOT)),
     (
         "autopilot_redundancy_zone",
-        Refused("Tenure has no redundancy zones"),
+        Rejected("Tenure has no redundancy zones"),
     ),
     (
         "retry_join_as_non_voter",
-        RefusedUnlessFalse("every node that joins becomes a voter"),
+        RejectedUnlessFalse("every node that joins becomes a voter"),
     ),
     (
         "non_voter",
-        RefusedUnlessFalse("every node that joins becomes a voter"),
+        RejectedUnlessFalse("every node that joins becomes a voter"),
     ),
-    ("raft_wal", Ignored("the Raft log is always stored in RocksDB")),
-    ("wal_log_backend", Ignored("the Raft log is always stored in RocksDB")),
+    (
+        "raft_wal",
+        Ignored("the Raft log is always stored in RocksDB"),
+    ),
+    (
+        "wal_log_backend",
+        Ignored("the Raft log is always stored in RocksDB"),
+    ),
     (
         "raft_log_verifier_enabled",
         Ignored("the Raft log is always verified"),
@@ -188,24 +199,24 @@ const STORAGE_OF_OTHERS: ForeignKeys = &[
     ),
     (
         "redirect_addr",
-        Refused("set api_addr at the top level of the file"),
+        Rejected("set api_addr at the top level of the file"),
     ),
     (
         "advertise_addr",
-        Refused("set api_addr at the top level of the file"),
+        Rejected("set api_addr at the top level of the file"),
     ),
-    ("cluster_addr", Refused(AT_THE_TOP)),
+    ("cluster_addr", Rejected(TOP_LEVEL_ONLY)),
     (
         "disable_clustering",
-        RefusedUnlessFalse("clustering is always enabled; a single node is a cluster of one"),
+        RejectedUnlessFalse("clustering is always enabled; a single node is a cluster of one"),
     ),
 ];
 
 /// `retry_join` keys of Vault and OpenBao that Tenure ignores or rejects.
-const RETRY_JOIN_OF_OTHERS: ForeignKeys = &[
+const FOREIGN_RETRY_JOIN_KEYS: UnsupportedKeys = &[
     (
         "auto_join",
-        Refused("add one retry_join stanza for each node; a headless service's DNS names work"),
+        Rejected("add one retry_join stanza for each node; a headless service's DNS names work"),
     ),
     ("auto_join_scheme", Ignored("it applies only to auto_join")),
     ("auto_join_port", Ignored("it applies only to auto_join")),

@@ -1,9 +1,10 @@
 //! The top-level keys and the environment variables.
 
 use tenure_edge::config::defaults::SECOND;
-use tenure_edge::config::keys::Foreign::{Ignored, Refused, RefusedUnlessFalse};
+use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    ForeignKeys, REQUEST_DURATION, TEXT, Table, Takes, URL, duration, key, needed, no, none,
+    KeyTable, REQUEST_DURATION, TEXT, URL, UnsupportedKeys, ValueType, duration, key, needed, no,
+    none,
 };
 use tenure_edge::limits::EdgeLimits;
 
@@ -16,45 +17,45 @@ const STDERR_LOGS: &str = "logs go to standard error; collect them with the serv
 const ENTERPRISE: &str = "it applies only to a Vault Enterprise feature";
 
 /// The top-level keys.
-pub const TOP: Table = Table {
+pub const TOP: KeyTable = KeyTable {
     stanza: "",
     about: "Top-level keys, outside of any stanza.",
     keys: &[
         key(
             "listener",
-            Takes::Stanza,
+            ValueType::Stanza,
             needed,
             "A listener for clients; use one stanza for each address.",
         ),
         key(
             "storage",
-            Takes::Stanza,
+            ValueType::Stanza,
             needed,
             "The node's Raft storage. `backend` is an older name for this stanza.",
         ),
         key(
             "seal",
-            Takes::Stanza,
+            ValueType::Stanza,
             || "key shares".into(),
             "Auto-unseal provider, which unseals the node at startup.",
         ),
-        key("telemetry", Takes::Stanza, none, "Metrics settings."),
+        key("telemetry", ValueType::Stanza, none, "Metrics settings."),
         key(
             "audit",
-            Takes::Stanza,
+            ValueType::Stanza,
             none,
             "An audit device; use one stanza for each. Without any, requests are not audited.",
         ),
         key(
             "unsafe_allow_api_audit_creation",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Allow creating audit devices through `sys/audit`. A caller with that \
              permission can make the server write to files.",
         ),
         key(
             "allow_audit_log_prefixing",
-            Takes::Flag,
+            ValueType::Flag,
             no,
             "Allow audit devices to prefix each line. A prefix can turn the log into an \
              executable script.",
@@ -62,14 +63,17 @@ pub const TOP: Table = Table {
         key(
             "api_addr",
             URL,
-            || "the first listener's address, or the host of `cluster_addr` if that is a \
-                 wildcard".into(),
+            || {
+                "the first listener's address, or the host of `cluster_addr` if that is a \
+                 wildcard"
+                    .into()
+            },
             "URL at which clients reach this node. It is advertised to other nodes and \
              shown in status.",
         ),
         key(
             "cluster_addr",
-            Takes::Text("host and port"),
+            ValueType::Text("host and port"),
             || "the host of `api_addr`, and the port of `cluster_address`".into(),
             "Address at which other nodes reach this node. A URL scheme is ignored, because \
              nodes always use mutual TLS.",
@@ -82,13 +86,13 @@ pub const TOP: Table = Table {
         ),
         key(
             "default_lease_ttl",
-            Takes::Duration(SECOND, CENTURY),
+            ValueType::Duration(SECOND, CENTURY),
             || duration(defaults::DEFAULT_LEASE_TTL),
             "Default TTL of tokens and leases.",
         ),
         key(
             "max_lease_ttl",
-            Takes::Duration(SECOND, CENTURY),
+            ValueType::Duration(SECOND, CENTURY),
             || duration(defaults::MAX_LEASE_TTL),
             "Maximum TTL of tokens and leases.",
         ),
@@ -100,27 +104,29 @@ pub const TOP: Table = Table {
         ),
         key(
             "log_level",
-            Takes::Text("`trace`, `debug`, `info`, `warn` or `error`"),
+            ValueType::Text("`trace`, `debug`, `info`, `warn` or `error`"),
             || "info".into(),
             "Log verbosity. Logs are written to standard error.",
         ),
         key(
             "log_format",
-            Takes::Text("`standard` or `json`"),
+            ValueType::Text("`standard` or `json`"),
             || "standard".into(),
             "Log format: human-readable text, or one JSON object per line.",
         ),
     ],
-    foreign: TOP_OF_OTHERS,
+    unsupported: FOREIGN_TOP_KEYS,
 };
 
 /// Top-level keys of Vault and OpenBao that Tenure ignores or rejects.
-const TOP_OF_OTHERS: ForeignKeys = &[
+const FOREIGN_TOP_KEYS: UnsupportedKeys = &[
     ("ui", Ignored("Tenure has no web UI")),
     (
         "disable_mlock",
-        Ignored("keys are locked in memory if the system allows it, and the server starts even \
-             if it does not"),
+        Ignored(
+            "keys are locked in memory if the system allows it, and the server starts even \
+             if it does not",
+        ),
     ),
     ("disable_cache", Ignored(NO_CACHE)),
     ("cache_size", Ignored(NO_CACHE)),
@@ -136,7 +142,10 @@ const TOP_OF_OTHERS: ForeignKeys = &[
         "disable_standby_reads",
         Ignored("standby reads are linearizable"),
     ),
-    ("disable_sealwrap", Ignored("all stored data is already encrypted")),
+    (
+        "disable_sealwrap",
+        Ignored("all stored data is already encrypted"),
+    ),
     (
         "disable_indexing",
         Ignored("Tenure has no index to disable"),
@@ -144,7 +153,7 @@ const TOP_OF_OTHERS: ForeignKeys = &[
     ("disable_sentinel_trace", Ignored(ENTERPRISE)),
     (
         "disable_clustering",
-        RefusedUnlessFalse("clustering is always enabled; a single node is a cluster of one"),
+        RejectedUnlessFalse("clustering is always enabled; a single node is a cluster of one"),
     ),
     (
         "cluster_cipher_suites",
@@ -197,7 +206,10 @@ const TOP_OF_OTHERS: ForeignKeys = &[
         "raw_storage_endpoint",
         Ignored("raw storage is never exposed"),
     ),
-    ("enable_raw_endpoint", Ignored("raw storage is never exposed")),
+    (
+        "enable_raw_endpoint",
+        Ignored("raw storage is never exposed"),
+    ),
     (
         "allow_unauthenticated_workflows",
         Ignored("Tenure has no workflows"),
@@ -218,7 +230,10 @@ const TOP_OF_OTHERS: ForeignKeys = &[
     ("reporting", Ignored("Tenure sends no usage reports")),
     ("experiments", Ignored("Tenure has no experiments")),
     ("feature_flags", Ignored("Tenure has no feature flags")),
-    ("enable_multiseal", RefusedUnlessFalse("only one seal is supported")),
+    (
+        "enable_multiseal",
+        RejectedUnlessFalse("only one seal is supported"),
+    ),
     (
         "adaptive_overload_protection",
         Ignored("set max_inflight_requests in the listener"),
@@ -244,30 +259,35 @@ const TOP_OF_OTHERS: ForeignKeys = &[
     ("plugin", Ignored(NO_PLUGINS)),
     (
         "kms_library",
-        Refused("seal \"static\" and seal \"transit\" need no library"),
+        Rejected("seal \"static\" and seal \"transit\" need no library"),
     ),
-    ("kms", Refused("use seal \"static\" or seal \"transit\"")),
-    ("hsm", Refused("use seal \"static\" or seal \"transit\"")),
-    ("entropy", Refused("randomness always comes from the operating system")),
+    ("kms", Rejected("use seal \"static\" or seal \"transit\"")),
+    ("hsm", Rejected("use seal \"static\" or seal \"transit\"")),
+    (
+        "entropy",
+        Rejected("randomness always comes from the operating system"),
+    ),
     (
         "initialize",
-        Refused("initialize with `tenure operator init`, then create policies and mounts \
-             through the API"),
+        Rejected(
+            "initialize with `tenure operator init`, then create policies and mounts \
+             through the API",
+        ),
     ),
     (
         "ha_storage",
-        Refused("storage \"raft\" is always highly available; remove this stanza"),
+        Rejected("storage \"raft\" is always highly available; remove this stanza"),
     ),
     (
         "ha_backend",
-        Refused("storage \"raft\" is always highly available; remove this stanza"),
+        Rejected("storage \"raft\" is always highly available; remove this stanza"),
     ),
     (
         "administrative_namespace_path",
-        Refused("Tenure has no namespaces"),
+        Rejected("Tenure has no namespaces"),
     ),
-    ("sentinel", Refused(ENTERPRISE)),
-    ("secret_sync", Refused("Tenure has no secret sync")),
+    ("sentinel", Rejected(ENTERPRISE)),
+    ("secret_sync", Rejected("Tenure has no secret sync")),
 ];
 
 /// The supported environment variables.

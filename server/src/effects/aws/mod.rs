@@ -11,90 +11,94 @@ use std::time::Duration;
 
 pub use tenure_backends::aws::{AwsEndpoint, AwsKeys};
 use tenure_backends::{
-    aws::{AwsAccount, AwsAction, AwsAnswer, AwsCall, AwsQuestion, AwsValues, SignedRequest},
-    question::HttpsRequest,
+    aws::{AwsAccount, AwsAction, AwsCall, AwsOperation, AwsOutcome, AwsValues, SignedRequest},
+    external_call::HttpsRequest,
 };
 pub use tenure_outbound::aws::{keys, signature};
 use tokio::time::{Instant, sleep, timeout_at};
 use zeroize::Zeroizing;
 
 use self::{
-    keys::KeyFinder,
-    query::{Failed, act, read},
+    keys::CredentialChain,
+    query::{AwsError, read, send_action},
 };
-use super::https::{Reach, request};
-use crate::limits::{AWS_NEW_KEYS_LOOK_MS, OUTSIDE_REQUEST_MS_MAX};
+use super::https::{EgressPolicy, request};
+use crate::limits::{AWS_NEW_KEYS_POLL_MS, OUTBOUND_REQUEST_MS_MAX};
 
 /// The AWS client.
 #[derive(Default)]
-pub struct Aws {
+pub struct AwsClient {
     /// Resolves the node's own AWS credentials, for accounts that have none configured.
-    finder: KeyFinder,
+    credential_chain: CredentialChain,
 }
 
 /// An account with its resolved credentials.
-struct Caller<'a> {
+struct AwsSession<'a> {
     account: &'a AwsAccount,
     keys: AwsKeys,
 }
 
-impl Aws {
+impl AwsClient {
     /// Executes a call.
-    pub async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsAnswer {
-        let done = async {
-            match &call.asked {
-                AwsQuestion::Identity(signed) => {
-                    identity(&call.account.sts, signed, deadline).await
+    pub async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
+        let result = async {
+            match &call.operation {
+                AwsOperation::Identity(signed) => {
+                    caller_identity(&call.account.sts, signed, deadline).await
                 }
-                AwsQuestion::Action(action) => {
-                    let caller = self.caller(&call.account, deadline).await?;
-                    act(&caller, action, deadline).await
+                AwsOperation::Action(action) => {
+                    let session = self.session(&call.account, deadline).await?;
+                    send_action(&session, action, deadline).await
                 }
-                AwsQuestion::NewKeys => {
-                    let caller = self.caller(&call.account, deadline).await?;
-                    until_known(&caller, deadline).await
+                AwsOperation::NewKeys => {
+                    let session = self.session(&call.account, deadline).await?;
+                    wait_for_new_keys(&session, deadline).await
                 }
             }
         };
-        match done.await {
-            Ok(values) => AwsAnswer::Done(values),
-            Err(Failed::Refused { code, message, .. }) => AwsAnswer::Refused { code, message },
-            Err(Failed::Unsent(problem) | Failed::Lost(problem)) => {
+        match result.await {
+            Ok(values) => AwsOutcome::Done(values),
+            Err(AwsError::Rejected { code, message, .. }) => AwsOutcome::Refused { code, message },
+            Err(AwsError::NotSent(problem) | AwsError::OutcomeUnknown(problem)) => {
                 tracing::warn!(problem, "AWS request failed");
-                AwsAnswer::Unreachable(problem)
+                AwsOutcome::Unreachable(problem)
             }
         }
     }
 
-    async fn caller<'a>(
+    async fn session<'a>(
         &self,
         account: &'a AwsAccount,
         deadline: Instant,
-    ) -> Result<Caller<'a>, Failed> {
+    ) -> Result<AwsSession<'a>, AwsError> {
         let keys = match &account.keys {
             Some(keys) => keys.clone(),
             None => {
-                let found = timeout_at(deadline, self.finder.find()).await;
-                let late = |_| {
-                    Failed::Unsent("timed out looking up the node's own AWS credentials".to_owned())
+                let found = timeout_at(deadline, self.credential_chain.find()).await;
+                let timed_out = |_| {
+                    AwsError::NotSent(
+                        "timed out looking up the node's own AWS credentials".to_owned(),
+                    )
                 };
-                found.map_err(late)?.map_err(Failed::Unsent)?
+                found.map_err(timed_out)?.map_err(AwsError::NotSent)?
             }
         };
-        Ok(Caller { account, keys })
+        Ok(AwsSession { account, keys })
     }
 }
 
 /// Waits until newly created access keys have propagated within AWS.
-async fn until_known(caller: &Caller<'_>, deadline: Instant) -> Result<AwsValues, Failed> {
+async fn wait_for_new_keys(
+    session: &AwsSession<'_>,
+    deadline: Instant,
+) -> Result<AwsValues, AwsError> {
     let action = AwsAction::sts("GetCallerIdentity");
     loop {
-        let known = act(caller, &action, deadline).await;
-        let is_unknown =
-            matches!(&known, Err(Failed::Refused { code, .. }) if code == "InvalidClientTokenId");
-        let wait = Duration::from_millis(AWS_NEW_KEYS_LOOK_MS);
+        let result = send_action(session, &action, deadline).await;
+        let is_unknown = matches!(&result, Err(AwsError::Rejected { code, .. }) if code == "InvalidClientTokenId");
+        let wait = Duration::from_millis(AWS_NEW_KEYS_POLL_MS);
         if !is_unknown || Instant::now() + wait >= deadline {
-            return known;
+            return result;
         }
         sleep(wait).await;
     }
@@ -102,27 +106,32 @@ async fn until_known(caller: &Caller<'_>, deadline: Instant) -> Result<AwsValues
 
 /// Sends a client's signed `GetCallerIdentity` request to STS. It always goes to the configured
 /// endpoint, whatever host it was signed for.
-async fn identity(
+async fn caller_identity(
     sts: &AwsEndpoint,
     signed: &SignedRequest,
     deadline: Instant,
-) -> Result<AwsValues, Failed> {
+) -> Result<AwsValues, AwsError> {
     let headers = signed.headers.iter();
     let headers =
         headers.map(|(name, value)| (name.clone(), Zeroizing::new(value.expose().clone())));
-    let asked = HttpsRequest {
+    let https_request = HttpsRequest {
         method: "POST",
         url: format!("{}/", sts.url.trim_end_matches('/')),
         headers: headers.collect(),
         body: Zeroizing::new(signed.body.clone().into_bytes()),
-        authorities: String::new(),
+        ca_certs: String::new(),
     };
-    let (status, body) = request(&asked, Reach::CONFIGURED, wait_until(deadline)).await?;
+    let (status, body) = request(
+        &https_request,
+        EgressPolicy::ALLOW_HTTP,
+        request_timeout(deadline),
+    )
+    .await?;
     read(status, &body)
 }
 
 /// Returns the timeout for one request.
-fn wait_until(deadline: Instant) -> Duration {
-    let left = deadline.saturating_duration_since(Instant::now());
-    left.min(Duration::from_millis(OUTSIDE_REQUEST_MS_MAX))
+fn request_timeout(deadline: Instant) -> Duration {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    remaining.min(Duration::from_millis(OUTBOUND_REQUEST_MS_MAX))
 }

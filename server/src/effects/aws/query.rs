@@ -5,64 +5,75 @@ use std::time::Duration;
 
 use tenure_backends::{
     aws::{AwsAction, AwsService, AwsValues},
-    question::HttpsRequest,
+    external_call::HttpsRequest,
 };
-pub(super) use tenure_outbound::aws::query::{FORM, Failed, form, read};
+pub(super) use tenure_outbound::aws::query::{AwsError, FORM, form, read};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::{Caller, signature, wait_until};
+use super::{AwsSession, request_timeout, signature};
 use crate::{
-    effects::https::{Reach, request},
+    effects::https::{EgressPolicy, request},
     limits::AWS_RETRY_MS_MIN,
 };
 
 /// Executes an action, and retries it if AWS throttles it or its outcome is unknown.
-pub(super) async fn act(
-    caller: &Caller<'_>,
+pub(super) async fn send_action(
+    session: &AwsSession<'_>,
     action: &AwsAction,
     deadline: Instant,
-) -> Result<AwsValues, Failed> {
+) -> Result<AwsValues, AwsError> {
     // Repeating a create action whose outcome is unknown could create a duplicate.
-    let makes = action.name.starts_with("Create");
-    let mut wait = Duration::from_millis(AWS_RETRY_MS_MIN);
-    for _ in 0..caller.account.retries_max {
-        let done = act_once(caller, action, deadline).await;
-        let is_again = |failed: &Failed| failed.is_throttled() || !makes && failed.may_be_done();
-        if !done.as_ref().is_err_and(is_again) || Instant::now() + wait >= deadline {
-            return done;
+    let is_create = action.name.starts_with("Create");
+    let mut backoff = Duration::from_millis(AWS_RETRY_MS_MIN);
+    for _ in 0..session.account.retries_max {
+        let result = send_action_once(session, action, deadline).await;
+        let is_retryable =
+            |error: &AwsError| error.is_throttled() || !is_create && error.may_have_succeeded();
+        if !result.as_ref().is_err_and(is_retryable) || Instant::now() + backoff >= deadline {
+            return result;
         }
-        sleep(wait).await;
-        wait *= 2;
+        sleep(backoff).await;
+        backoff *= 2;
     }
-    act_once(caller, action, deadline).await
+    send_action_once(session, action, deadline).await
 }
 
-async fn act_once(
-    caller: &Caller<'_>,
+async fn send_action_once(
+    session: &AwsSession<'_>,
     action: &AwsAction,
     deadline: Instant,
-) -> Result<AwsValues, Failed> {
+) -> Result<AwsValues, AwsError> {
     let (service, endpoint, version) = match action.service {
-        AwsService::Iam => ("iam", &caller.account.iam, "2010-05-08"),
-        AwsService::Sts => ("sts", &caller.account.sts, "2011-06-15"),
+        AwsService::Iam => ("iam", &session.account.iam, "2010-05-08"),
+        AwsService::Sts => ("sts", &session.account.sts, "2011-06-15"),
     };
     let fixed = [("Action", action.name), ("Version", version)];
-    let drawn = action.drawn.0.as_ref();
-    let drawn = drawn.map(|(name, value)| (*name, value.as_str()));
+    let generated = action.random_parameter.0.as_ref();
+    let generated = generated.map(|(name, value)| (*name, value.as_str()));
     let parameters = action.parameters.iter();
     let parameters = parameters.map(|(name, value)| (name.as_str(), value.as_str()));
-    let body = form(fixed.into_iter().chain(drawn).chain(parameters));
+    let body = form(fixed.into_iter().chain(generated).chain(parameters));
     let mut headers = vec![("content-type".to_owned(), Zeroizing::new(FORM.to_owned()))];
-    let signed = signature(&caller.keys, (service, endpoint), &headers, body.as_bytes());
-    headers.extend(signed.map_err(Failed::Unsent)?);
-    let asked = HttpsRequest {
+    let signed = signature(
+        &session.keys,
+        (service, endpoint),
+        &headers,
+        body.as_bytes(),
+    );
+    headers.extend(signed.map_err(AwsError::NotSent)?);
+    let https_request = HttpsRequest {
         method: "POST",
         url: endpoint.url.clone(),
         headers,
         body: Zeroizing::new(body.as_bytes().to_vec()),
-        authorities: String::new(),
+        ca_certs: String::new(),
     };
-    let (status, body) = request(&asked, Reach::CONFIGURED, wait_until(deadline)).await?;
+    let (status, body) = request(
+        &https_request,
+        EgressPolicy::ALLOW_HTTP,
+        request_timeout(deadline),
+    )
+    .await?;
     read(status, &body)
 }

@@ -2,28 +2,28 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tenure_backends::aws::{AwsMaking, EndedAwsUser};
-use tenure_core::lease::credential::Made;
+use tenure_backends::aws::{AwsCredentialSteps, AwsUserRevocation};
+use tenure_core::lease::credential::CreationOutcome;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
     sync::Mutex,
 };
 
-use super::{keys::KeyFinder, query::form, *};
+use super::{keys::CredentialChain, query::form, *};
 
-const TOLD: &str = r#"{"Code":"Success","AccessKeyId":"A","SecretAccessKey":"S","Token":"T","Expiration":"2999-01-01T00:00:00Z"}"#;
+const CREDENTIALS_RESPONSE: &str = r#"{"Code":"Success","AccessKeyId":"A","SecretAccessKey":"S","Token":"T","Expiration":"2999-01-01T00:00:00Z"}"#;
 
-fn finder(env: &[(&str, &str)]) -> KeyFinder {
+fn credential_chain(env: &[(&str, &str)]) -> CredentialChain {
     let env = env
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let env: BTreeMap<_, _> = env.collect();
-    KeyFinder::new(move |name| env.get(name).cloned())
+    CredentialChain::new(move |name| env.get(name).cloned())
 }
 
-async fn found(env: &[(&str, &str)]) -> Result<(String, String, Option<String>), String> {
-    let keys = finder(env).find().await?;
+async fn resolve(env: &[(&str, &str)]) -> Result<(String, String, Option<String>), String> {
+    let keys = credential_chain(env).find().await?;
     let token = keys
         .session_token
         .as_ref()
@@ -32,35 +32,35 @@ async fn found(env: &[(&str, &str)]) -> Result<(String, String, Option<String>),
 }
 
 /// Returns a mock server's response body for a request.
-type Answering = fn(&str) -> &'static str;
+type Responder = fn(&str) -> &'static str;
 
 /// Starts a mock server that passes each request, lowercased, to `respond`. Returns its URL and the
 /// requests received.
-pub(crate) async fn service(answer: Answering) -> (String, Arc<Mutex<Vec<String>>>) {
+pub(crate) async fn mock_server(respond: Responder) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let at = format!("http://{}", listener.local_addr().unwrap());
+    let url = format!("http://{}", listener.local_addr().unwrap());
     let seen: Arc<Mutex<Vec<String>>> = Arc::default();
-    let noted = Arc::clone(&seen);
+    let recorder = Arc::clone(&seen);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 8_192];
             let length = stream.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..length]).to_lowercase();
-            let body = answer(&request);
+            let body = respond(&request);
             let status = match &body {
                 body if body.contains("ServiceFailure") => "500 Internal Server Error",
                 body if body.contains("<Error>") => "400 Bad Request",
                 _ => "200 OK",
             };
-            let answer = format!(
+            let respond = format!(
                 "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
-            stream.write_all(answer.as_bytes()).await.unwrap();
-            noted.lock().await.push(request);
+            stream.write_all(respond.as_bytes()).await.unwrap();
+            recorder.lock().await.push(request);
         }
     });
-    (at, seen)
+    (url, seen)
 }
 
 fn keys(
@@ -72,55 +72,58 @@ fn keys(
 }
 
 #[tokio::test]
-async fn the_environment_goes_before_the_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let home = folder.path().to_str().unwrap();
-    std::fs::create_dir(folder.path().join(".aws")).unwrap();
+async fn environment_takes_precedence_over_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().to_str().unwrap();
+    std::fs::create_dir(dir.path().join(".aws")).unwrap();
     let credentials = "[default]\naws_access_key_id = F\naws_secret_access_key = G\n[other]\naws_access_key_id = O\n";
-    std::fs::write(folder.path().join(".aws/credentials"), credentials).unwrap();
+    std::fs::write(dir.path().join(".aws/credentials"), credentials).unwrap();
     let config = "[profile other]\naws_secret_access_key = P\nregion = eu-west-1\n";
-    std::fs::write(folder.path().join(".aws/config"), config).unwrap();
+    std::fs::write(dir.path().join(".aws/config"), config).unwrap();
     let env = [
         ("HOME", home),
         ("AWS_ACCESS_KEY_ID", "E"),
         ("AWS_SECRET_ACCESS_KEY", "S"),
         ("AWS_SESSION_TOKEN", "T"),
     ];
-    assert_eq!(found(&env).await, keys("E", "S", Some("T")));
-    assert_eq!(found(&env[..1]).await, keys("F", "G", None));
+    assert_eq!(resolve(&env).await, keys("E", "S", Some("T")));
+    assert_eq!(resolve(&env[..1]).await, keys("F", "G", None));
     let other = [("HOME", home), ("AWS_PROFILE", "other")];
-    assert_eq!(found(&other).await, keys("O", "P", None));
-    assert_eq!(finder(&other).region().await.as_deref(), Some("eu-west-1"));
-    let missing = found(&[("HOME", home), ("AWS_PROFILE", "none")])
+    assert_eq!(resolve(&other).await, keys("O", "P", None));
+    assert_eq!(
+        credential_chain(&other).region().await.as_deref(),
+        Some("eu-west-1")
+    );
+    let missing = resolve(&[("HOME", home), ("AWS_PROFILE", "none")])
         .await
         .unwrap_err();
     assert!(missing.contains("profile none"), "{missing}");
 }
 
 #[tokio::test]
-async fn a_pod_a_web_identity_and_a_machine_have_keys() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("token");
+async fn container_web_identity_and_imds_credentials_are_resolved() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("token");
     std::fs::write(&file, "jwt\n").unwrap();
     let file = file.to_str().unwrap();
 
-    let (at, seen) = service(|_| TOLD).await;
+    let (url, seen) = mock_server(|_| CREDENTIALS_RESPONSE).await;
     let pod = [
-        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", at.as_str()),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url.as_str()),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file),
     ];
-    let pods = finder(&pod);
+    let pod_chain = credential_chain(&pod);
     // Unexpired credentials are cached.
     for _ in 0..2 {
-        assert_eq!(pods.find().await.unwrap().id, "A");
+        assert_eq!(pod_chain.find().await.unwrap().id, "A");
     }
-    let asked = seen.lock().await;
+    let requests = seen.lock().await;
     assert!(
-        asked.len() == 1 && asked[0].contains("authorization: jwt\r\n"),
-        "{asked:?}"
+        requests.len() == 1 && requests[0].contains("authorization: jwt\r\n"),
+        "{requests:?}"
     );
 
-    let (at, seen) = service(|_| {
+    let (url, seen) = mock_server(|_| {
         "<R><Credentials><AccessKeyId>W</AccessKeyId><SecretAccessKey>S</SecretAccessKey>\
          <SessionToken>T</SessionToken></Credentials></R>"
     })
@@ -128,23 +131,23 @@ async fn a_pod_a_web_identity_and_a_machine_have_keys() {
     let identity = [
         ("AWS_WEB_IDENTITY_TOKEN_FILE", file),
         ("AWS_ROLE_ARN", "arn:aws:iam::1:role/a"),
-        ("AWS_ENDPOINT_URL_STS", at.as_str()),
+        ("AWS_ENDPOINT_URL_STS", url.as_str()),
     ];
-    assert_eq!(found(&identity).await, keys("W", "S", Some("T")));
-    let asked = seen.lock().await;
-    assert!(asked[0].contains("webidentitytoken=jwt"), "{asked:?}");
+    assert_eq!(resolve(&identity).await, keys("W", "S", Some("T")));
+    let requests = seen.lock().await;
+    assert!(requests[0].contains("webidentitytoken=jwt"), "{requests:?}");
 
-    let (at, seen) = service(|request| match request {
+    let (url, seen) = mock_server(|request| match request {
         request if request.starts_with("put /latest/api/token") => "session",
         request if !request.contains("x-aws-ec2-metadata-token: session") => "",
-        request if request.contains("/security-credentials/web ") => TOLD,
+        request if request.contains("/security-credentials/web ") => CREDENTIALS_RESPONSE,
         _ => "web\n",
     })
     .await;
-    let machine = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", at.as_str())];
-    assert_eq!(found(&machine).await, keys("A", "S", Some("T")));
+    let machine = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.as_str())];
+    assert_eq!(resolve(&machine).await, keys("A", "S", Some("T")));
     assert_eq!(seen.lock().await.len(), 3);
-    let none = found(&[("AWS_EC2_METADATA_DISABLED", "true")])
+    let none = resolve(&[("AWS_EC2_METADATA_DISABLED", "true")])
         .await
         .unwrap_err();
     assert!(none.contains("no AWS credentials found"), "{none}");
@@ -153,54 +156,54 @@ async fn a_pod_a_web_identity_and_a_machine_have_keys() {
 #[test]
 fn parameters_are_escaped() {
     let pairs = [("Action", "A"), ("Policy", "{\"a\": \"ü&b=*\"}")];
-    let wanted = "Action=A&Policy=%7B%22a%22%3A%20%22%C3%BC%26b%3D%2A%22%7D";
-    assert_eq!(*form(pairs.into_iter()), wanted);
+    let expected = "Action=A&Policy=%7B%22a%22%3A%20%22%C3%BC%26b%3D%2A%22%7D";
+    assert_eq!(*form(pairs.into_iter()), expected);
 }
 
 #[test]
-fn answers_are_read_by_names() {
+fn response_values_are_read_by_element_name() {
     let list = b"<L xmlns='https://iam'><R><K><m><Id>1</Id></m><m><Id>2</Id></m></K><N/></R></L>";
     let values = read(200, list).ok().unwrap();
     assert_eq!(values.all("Id").collect::<Vec<_>>(), ["1", "2"]);
     assert_eq!(values.get("N"), Some(""));
-    let refused = b"<E><Error><Code>NoSuchEntity</Code><Message>gone</Message></Error></E>";
-    let failed = read(404, refused).err().unwrap();
-    assert!(matches!(failed, Failed::Refused { code, .. } if code == "NoSuchEntity"));
-    assert!(matches!(read(200, b"{}"), Err(Failed::Lost(_))));
+    let rejected = b"<E><Error><Code>NoSuchEntity</Code><Message>gone</Message></Error></E>";
+    let failed = read(404, rejected).err().unwrap();
+    assert!(matches!(failed, AwsError::Rejected { code, .. } if code == "NoSuchEntity"));
+    assert!(matches!(read(200, b"{}"), Err(AwsError::OutcomeUnknown(_))));
     assert!(matches!(
         read(502, b""),
-        Err(Failed::Refused { status: 502, .. })
+        Err(AwsError::Rejected { status: 502, .. })
     ));
 }
 
-fn account(at: &str) -> AwsAccount {
+fn account(url: &str) -> AwsAccount {
     AwsAccount {
         keys: Some(AwsKeys::new("A", "S", None)),
-        iam: AwsEndpoint::iam("", at),
-        sts: AwsEndpoint::sts("", at),
+        iam: AwsEndpoint::iam("", url),
+        sts: AwsEndpoint::sts("", url),
         retries_max: 2,
     }
 }
 
-fn ended(at: &str, made_in: &str) -> EndedAwsUser {
-    EndedAwsUser {
-        account: account(at),
+fn user_to_delete(url: &str, account_id: &str) -> AwsUserRevocation {
+    AwsUserRevocation {
+        account: account(url),
         name: "user".to_owned(),
-        made_in: made_in.to_owned(),
-        missing_is_gone: true,
+        account_id: account_id.to_owned(),
+        missing_means_deleted: true,
     }
 }
 
 /// Catches a missing account comparison, which would count the second user as deleted.
 #[tokio::test]
-async fn only_its_own_account_knows_that_a_user_is_gone() {
-    let (at, _) = service(|request| match request.contains("getcalleridentity") {
+async fn missing_user_counts_as_deleted_only_in_its_own_account() {
+    let (url, _) = mock_server(|request| match request.contains("getcalleridentity") {
         true => "<R><Account>1</Account></R>",
         false => "<R><Error><Code>NoSuchEntity</Code></Error></R>",
     })
     .await;
-    let users = [ended(&at, "1"), ended(&at, "2")];
-    let results = Aws::default().end(&users).await.unwrap();
+    let users = [user_to_delete(&url, "1"), user_to_delete(&url, "2")];
+    let results = AwsClient::default().revoke(&users).await.unwrap();
     assert_eq!((results.len(), &results[0]), (2, &None));
     let problem = results[1].as_ref().unwrap();
     assert!(problem.contains("account 2"), "{problem}");
@@ -209,45 +212,53 @@ async fn only_its_own_account_knows_that_a_user_is_gone() {
 /// Catches treating every error as specific to the user, which would count as a failed attempt for
 /// it.
 #[tokio::test]
-async fn what_fails_for_all_counts_against_no_user() {
-    let answers: [Answering; 3] = [
+async fn account_wide_errors_are_not_attributed_to_a_user() {
+    let responders: [Responder; 3] = [
         |_| "<R><Error><Code>Throttling</Code></Error></R>",
         |_| "<R><Error><Code>InvalidClientTokenId</Code></Error></R>",
         |_| "<R><Error><Code>ServiceFailure</Code></Error></R>",
     ];
-    for answer in answers {
-        let (at, _) = service(answer).await;
-        assert!(Aws::default().end(&[ended(&at, "1")]).await.is_err());
+    for respond in responders {
+        let (url, _) = mock_server(respond).await;
+        assert!(
+            AwsClient::default()
+                .revoke(&[user_to_delete(&url, "1")])
+                .await
+                .is_err()
+        );
     }
-    let (at, _) = service(|_| "<R><Error><Code>AccessDenied</Code></Error></R>").await;
-    let refused = Aws::default().end(&[ended(&at, "1")]).await.unwrap();
-    assert!(refused[0].is_some());
+    let (url, _) = mock_server(|_| "<R><Error><Code>AccessDenied</Code></Error></R>").await;
+    let rejected = AwsClient::default()
+        .revoke(&[user_to_delete(&url, "1")])
+        .await
+        .unwrap();
+    assert!(rejected[0].is_some());
 }
 
 /// Catches assuming that an AWS error means nothing was created, which would leak the user.
 #[tokio::test]
-async fn a_user_may_be_there_after_an_error() {
-    let answers: [(Answering, _, _); 2] = [
+async fn user_may_exist_after_a_server_error() {
+    let responders: [(Responder, _, _); 2] = [
         (
             |_| "<R><Error><Code>ServiceFailure</Code></Error></R>",
-            Made::Maybe,
+            CreationOutcome::Interrupted,
             1,
         ),
         (
             |_| "<R><Error><Code>Throttling</Code></Error></R>",
-            Made::No,
+            CreationOutcome::NotCreated,
             3,
         ),
     ];
-    for (answer, wanted, times) in answers {
-        let (at, seen) = service(answer).await;
-        let making = AwsMaking {
-            account: account(&at),
+    for (respond, expected, times) in responders {
+        let (url, seen) = mock_server(respond).await;
+        let spec = AwsCredentialSteps {
+            account: account(&url),
             actions: vec![AwsAction::iam("CreateUser")],
-            shown: |_| None,
+            to_json: |_| None,
         };
         let deadline = Instant::now() + Duration::from_secs(10);
-        let (_, made) = Aws::default().make(&making, &|| true, deadline).await;
-        assert_eq!((made, seen.lock().await.len()), (wanted, times));
+        let (_, created) = AwsClient::default().create(&spec, &|| true, deadline).await;
+        assert_eq!((created, seen.lock().await.len()), (expected, times));
     }
 }

@@ -1,26 +1,26 @@
 //! Creates IAM users, and deletes them with everything attached to them.
 
 use futures_util::{StreamExt, stream};
-use tenure_backends::aws::{AwsAction, AwsMaking, EndedAwsUser};
-use tenure_core::lease::credential::Made;
+use tenure_backends::aws::{AwsAction, AwsCredentialSteps, AwsUserRevocation};
+use tenure_core::lease::credential::CreationOutcome;
 use tokio::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 use super::{
-    Aws, Caller,
-    query::{Failed, act},
+    AwsClient, AwsSession,
+    query::{AwsError, send_action},
 };
 use crate::{
-    effects::credentials::MadeCredential,
-    limits::{AWS_END_USER_MS_MAX, AWS_USERS_ENDED_AT_ONCE},
+    effects::credentials::CreationResult,
+    limits::{AWS_CONCURRENT_USER_DELETIONS, AWS_DELETE_USER_MS_MAX},
 };
 
 /// A kind of resource that must be removed before its user: the list action, the XML element with
 /// the resource's name, the remove action, and that action's parameter.
-type Belonging = (&'static str, &'static str, &'static str, &'static str);
+type Attachment = (&'static str, &'static str, &'static str, &'static str);
 
 /// Access keys come first, so that the user's remaining permissions cannot be used.
-const USUAL: [Belonging; 4] = [
+const COMMON_ATTACHMENTS: [Attachment; 4] = [
     (
         "ListAccessKeys",
         "AccessKeyId",
@@ -48,7 +48,7 @@ const USUAL: [Belonging; 4] = [
 ];
 
 /// Resources that a user may have created for itself, if its policies allow that.
-const RARE: [Belonging; 5] = [
+const SELF_SERVICE_ATTACHMENTS: [Attachment; 5] = [
     (
         "ListSigningCertificates",
         "CertificateId",
@@ -81,41 +81,41 @@ const RARE: [Belonging; 5] = [
     ),
 ];
 
-impl Aws {
+impl AwsClient {
     /// Runs the actions that create a credential, as long as `is_in_time` holds. Also returns
     /// whether any part of the credential now exists.
-    pub async fn make(
+    pub async fn create(
         &self,
-        making: &AwsMaking,
+        spec: &AwsCredentialSteps,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> (MadeCredential, Made) {
-        let caller = match self.caller(&making.account, deadline).await {
-            Ok(caller) => caller,
-            Err(failed) => return (failed.into(), Made::No),
+    ) -> (CreationResult, CreationOutcome) {
+        let session = match self.session(&spec.account, deadline).await {
+            Ok(session) => session,
+            Err(error) => return (error.into(), CreationOutcome::NotCreated),
         };
-        let (mut made, mut last) = (Made::No, None);
-        for action in &making.actions {
+        let (mut created, mut last) = (CreationOutcome::NotCreated, None);
+        for action in &spec.actions {
             if !is_in_time() {
                 let problem = "timed out creating the credential".to_owned();
-                return (MadeCredential::Unreachable(problem), made);
+                return (CreationResult::Unreachable(problem), created);
             }
-            match act(&caller, action, deadline).await {
-                Ok(values) => (made, last) = (Made::Yes, Some(values)),
-                Err(failed) => {
-                    if failed.may_be_done() {
-                        made = Made::Maybe;
+            match send_action(&session, action, deadline).await {
+                Ok(values) => (created, last) = (CreationOutcome::Finished, Some(values)),
+                Err(error) => {
+                    if error.may_have_succeeded() {
+                        created = CreationOutcome::Interrupted;
                     }
-                    return (failed.into(), made);
+                    return (error.into(), created);
                 }
             }
         }
-        let shown = last.as_ref().and_then(making.shown);
-        let shown =
-            shown.map(|shown| MadeCredential::Done(Some(Zeroizing::new(shown.into_bytes()))));
+        let secrets = last.as_ref().and_then(spec.to_json);
+        let secrets =
+            secrets.map(|secrets| CreationResult::Done(Some(Zeroizing::new(secrets.into_bytes()))));
         let no_keys =
-            || MadeCredential::Unreachable("the AWS response contains no access keys".to_owned());
-        (shown.unwrap_or_else(no_keys), made)
+            || CreationResult::Unreachable("the AWS response contains no access keys".to_owned());
+        (secrets.unwrap_or_else(no_keys), created)
     }
 
     /// Deletes users. Returns one entry per processed user: `None` if it was deleted, or else the
@@ -123,36 +123,36 @@ impl Aws {
     ///
     /// # Errors
     /// AWS is unreachable, throttles the request, or rejects the configured credentials.
-    pub async fn end(&self, users: &[EndedAwsUser]) -> Result<Vec<Option<String>>, String> {
-        let ended: Vec<_> = users.iter().map(|user| self.end_user(user)).collect();
-        let ended = stream::iter(ended).buffered(AWS_USERS_ENDED_AT_ONCE);
-        let ended: Vec<_> = ended.collect().await;
-        let results = ended.into_iter().map(|ended| match ended {
+    pub async fn revoke(&self, users: &[AwsUserRevocation]) -> Result<Vec<Option<String>>, String> {
+        let deletions: Vec<_> = users.iter().map(|user| self.revoke_user(user)).collect();
+        let deletions = stream::iter(deletions).buffered(AWS_CONCURRENT_USER_DELETIONS);
+        let deletions: Vec<_> = deletions.collect().await;
+        let results = deletions.into_iter().map(|deletions| match deletions {
             Ok(()) => Ok(None),
             // An error that is not specific to this user must not count as its failed attempt.
-            Err(failed) if failed.is_of_caller() => Err(failed.into_problem()),
-            Err(failed) => Ok(Some(failed.into_problem())),
+            Err(error) if error.affects_all_requests() => Err(error.into_message()),
+            Err(error) => Ok(Some(error.into_message())),
         });
         // Report only the users before the first account-wide error.
-        let mut known = Vec::with_capacity(users.len());
+        let mut processed = Vec::with_capacity(users.len());
         for result in results {
             match result {
-                Ok(result) => known.push(result),
-                Err(problem) if known.is_empty() => return Err(problem),
+                Ok(result) => processed.push(result),
+                Err(problem) if processed.is_empty() => return Err(problem),
                 Err(_) => break,
             }
         }
-        Ok(known)
+        Ok(processed)
     }
 
-    async fn end_user(&self, user: &EndedAwsUser) -> Result<(), Failed> {
-        let deadline = Instant::now() + Duration::from_millis(AWS_END_USER_MS_MAX);
-        let caller = self.caller(&user.account, deadline).await?;
-        match delete_user(&caller, user, deadline).await {
-            Err(failed) if is_missing(&failed) && user.missing_is_gone => {
-                check_account(&caller, user, deadline).await
+    async fn revoke_user(&self, user: &AwsUserRevocation) -> Result<(), AwsError> {
+        let deadline = Instant::now() + Duration::from_millis(AWS_DELETE_USER_MS_MAX);
+        let session = self.session(&user.account, deadline).await?;
+        match delete_user(&session, user, deadline).await {
+            Err(error) if is_missing(&error) && user.missing_means_deleted => {
+                check_account(&session, user, deadline).await
             }
-            done => done,
+            result => result,
         }
     }
 }
@@ -160,78 +160,80 @@ impl Aws {
 /// Checks that the credentials belong to the user's account. A user that is missing from another
 /// account has not been deleted.
 async fn check_account(
-    caller: &Caller<'_>,
-    user: &EndedAwsUser,
+    session: &AwsSession<'_>,
+    user: &AwsUserRevocation,
     deadline: Instant,
-) -> Result<(), Failed> {
-    let own = act(caller, &AwsAction::sts("GetCallerIdentity"), deadline).await?;
-    if own.get("Account") == Some(user.made_in.as_str()) {
+) -> Result<(), AwsError> {
+    let identity = send_action(session, &AwsAction::sts("GetCallerIdentity"), deadline).await?;
+    if identity.get("Account") == Some(user.account_id.as_str()) {
         return Ok(());
     }
-    Err(Failed::Refused {
+    Err(AwsError::Rejected {
         status: 404,
         code: "OtherAccount".to_owned(),
         message: format!(
             "the user is in account {}, but the AWS credentials in use belong to a \
              different account",
-            user.made_in
+            user.account_id
         ),
     })
 }
 
 async fn delete_user(
-    caller: &Caller<'_>,
-    user: &EndedAwsUser,
+    session: &AwsSession<'_>,
+    user: &AwsUserRevocation,
     deadline: Instant,
-) -> Result<(), Failed> {
-    take_away(caller, user, &USUAL, deadline).await?;
+) -> Result<(), AwsError> {
+    remove_attachments(session, user, &COMMON_ATTACHMENTS, deadline).await?;
     let delete = AwsAction::iam("DeleteUser").with("UserName", user.name.clone());
-    match act(caller, &delete, deadline).await {
-        Err(Failed::Refused { code, .. }) if code == "DeleteConflict" => {
-            take_away(caller, user, &RARE, deadline).await?;
-            act(caller, &delete, deadline).await.map(drop)
+    match send_action(session, &delete, deadline).await {
+        Err(AwsError::Rejected { code, .. }) if code == "DeleteConflict" => {
+            remove_attachments(session, user, &SELF_SERVICE_ATTACHMENTS, deadline).await?;
+            send_action(session, &delete, deadline).await.map(drop)
         }
-        done => done.map(drop),
+        result => result.map(drop),
     }
 }
 
-fn is_missing(failed: &Failed) -> bool {
-    matches!(failed, Failed::Refused { code, .. } if code == "NoSuchEntity")
+fn is_missing(error: &AwsError) -> bool {
+    matches!(error, AwsError::Rejected { code, .. } if code == "NoSuchEntity")
 }
 
-async fn take_away(
-    caller: &Caller<'_>,
-    user: &EndedAwsUser,
-    belongings: &[Belonging],
+async fn remove_attachments(
+    session: &AwsSession<'_>,
+    user: &AwsUserRevocation,
+    attachments: &[Attachment],
     deadline: Instant,
-) -> Result<(), Failed> {
-    let of_user = |name| AwsAction::iam(name).with("UserName", user.name.clone());
-    for &(list, element, remove, parameter) in belongings {
-        let found = match act(caller, &of_user(list), deadline).await {
+) -> Result<(), AwsError> {
+    let user_action = |name| AwsAction::iam(name).with("UserName", user.name.clone());
+    for &(list, element, remove, parameter) in attachments {
+        let found = match send_action(session, &user_action(list), deadline).await {
             // Not every user has a console password.
-            Err(failed) if list == "GetLoginProfile" && is_missing(&failed) => continue,
+            Err(error) if list == "GetLoginProfile" && is_missing(&error) => continue,
             found => found?,
         };
         for name in found.all(element) {
             let remove = match parameter {
-                "UserName" => of_user(remove),
-                parameter => of_user(remove).with(parameter, name),
+                "UserName" => user_action(remove),
+                parameter => user_action(remove).with(parameter, name),
             };
-            match act(caller, &remove, deadline).await {
+            match send_action(session, &remove, deadline).await {
                 // The resource was removed concurrently.
-                Err(failed) if is_missing(&failed) => {}
-                done => drop(done?),
+                Err(error) if is_missing(&error) => {}
+                result => drop(result?),
             }
         }
     }
     Ok(())
 }
 
-impl From<Failed> for MadeCredential {
-    fn from(failed: Failed) -> Self {
-        match failed {
-            Failed::Refused { .. } => Self::Refused(failed.into_problem()),
-            Failed::Unsent(_) | Failed::Lost(_) => Self::Unreachable(failed.into_problem()),
+impl From<AwsError> for CreationResult {
+    fn from(error: AwsError) -> Self {
+        match error {
+            AwsError::Rejected { .. } => Self::Rejected(error.into_message()),
+            AwsError::NotSent(_) | AwsError::OutcomeUnknown(_) => {
+                Self::Unreachable(error.into_message())
+            }
         }
     }
 }

@@ -5,11 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_backends::{EndedCredential, end_of};
+use tenure_backends::{CredentialRevocation, credential_revocation};
 use tenure_core::{
-    lease::credential::{self, EndResult},
+    lease::credential::{self, RevocationResult},
     mount,
-    state::{ConnectionKey, Credentials as Records, QueuedCredential, Stage, View},
+    state::{ConnectionKey, Credentials as Records, QueuedCredential, RevocationStage, View},
     types::UnixMillis,
 };
 use tokio::{
@@ -18,10 +18,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Aways, COMMIT_WAIT, Credentials, Rule, SWEEP_EVERY, commit};
+use super::{COMMIT_TIMEOUT, CredentialManager, Outages, SWEEP_INTERVAL, TxnPlanner, commit};
 use crate::{
     error::Error,
-    limits::{CREDENTIAL_CONNECTIONS_MAX, CREDENTIALS_ENDED_AT_ONCE, DATABASE_RETRY_MS_MIN},
+    limits::{CREDENTIAL_CONNECTIONS_MAX, CREDENTIAL_REVOCATION_BATCH, DATABASE_RETRY_MS_MIN},
     pace,
     state::State,
 };
@@ -29,49 +29,49 @@ use crate::{
 /// The longest sleep. It is short because cluster time can jump forward.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// The delays after which the queue is checked again following a wakeup.
-const LOOKS_AGAIN: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(50)];
+const RECHECK_DELAYS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(50)];
 
 /// Spawns the revocation worker, which runs until `deactivated` is cancelled.
-pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
+pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
     tokio::spawn(async move {
-        let mut ender = Ender {
-            on: On {
+        let mut worker = RevocationWorker {
+            deps: RevocationDeps {
                 state,
                 credentials: Arc::clone(&credentials),
             },
             tasks: JoinSet::new(),
             busy: Vec::new(),
         };
-        end.run_until_cancelled(ender.run()).await;
-        drop(ender);
-        credentials.away().clear();
+        deactivated.run_until_cancelled(worker.run()).await;
+        drop(worker);
+        credentials.outages().clear();
         credentials.databases.close();
     });
 }
 
 #[derive(Clone)]
-struct On {
+struct RevocationDeps {
     state: State,
-    credentials: Arc<Credentials>,
+    credentials: Arc<CredentialManager>,
 }
 
-struct Ender {
-    on: On,
+struct RevocationWorker {
+    deps: RevocationDeps,
     /// One task per busy connection. Each returns its connection, and is aborted when this is
     /// dropped.
     tasks: JoinSet<ConnectionKey>,
     busy: Vec<ConnectionKey>,
 }
 
-impl Ender {
+impl RevocationWorker {
     async fn run(&mut self) {
         // Apply sends its wakeup just before the new rows become readable.
-        let mut soon: [Option<Duration>; 2] = [None; 2];
-        let mut swept = Instant::now();
+        let mut rechecks: [Option<Duration>; 2] = [None; 2];
+        let mut last_sweep = Instant::now();
         loop {
-            if swept.elapsed() >= SWEEP_EVERY {
-                swept = Instant::now();
-                self.on.credentials.sweep();
+            if last_sweep.elapsed() >= SWEEP_INTERVAL {
+                last_sweep = Instant::now();
+                self.deps.credentials.sweep();
             }
             let next = match self.start_due().await {
                 Ok(next) => next,
@@ -83,13 +83,13 @@ impl Ender {
                     Some(Duration::from_millis(DATABASE_RETRY_MS_MIN))
                 }
             };
-            let again = soon.iter_mut().find_map(Option::take);
+            let recheck = rechecks.iter_mut().find_map(Option::take);
             let wait = next.map_or(SLEEP_MAX, |next| next.min(SLEEP_MAX));
-            let wait = again.map_or(wait, |again| again.min(wait));
+            let wait = recheck.map_or(wait, |recheck| recheck.min(wait));
             tokio::select! {
-                () = self.on.credentials.wake.notified() => soon = LOOKS_AGAIN.map(Some),
-                Some(ended) = self.tasks.join_next() => {
-                    match ended {
+                () = self.deps.credentials.wake.notified() => rechecks = RECHECK_DELAYS.map(Some),
+                Some(joined) = self.tasks.join_next() => {
+                    match joined {
                         Ok(connection) => self.busy.retain(|busy| *busy != connection),
                         // The failed task's connection is unknown, so stop them all.
                         Err(_) => self.stop_all().await,
@@ -109,23 +109,28 @@ impl Ender {
     /// if known.
     async fn start_due(&mut self) -> Result<Option<Duration>, Error> {
         let (due, next, closing) = {
-            let on = &self.on;
-            let pinned = on.state.pin(false, Instant::now() + COMMIT_WAIT).await?;
-            let keys = on.state.keys.get().ok_or_else(Error::sealed)?;
+            let deps = &self.deps;
+            let pinned = deps
+                .state
+                .pin(false, Instant::now() + COMMIT_TIMEOUT)
+                .await?;
+            let keys = deps.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
-            let closing = keys.cache.mounts.of(&view)?;
+            let closing = keys.cache.mounts.singleton(&view)?;
             let mut closing = closing.iter().flat_map(|mounts| mounts.iter());
             let closing = closing.any(|mount| mount.closing);
-            let (due, next) = due(&view, pinned.now, &self.busy, &on.credentials.away())?;
+            let (due, next) =
+                due_connections(&view, pinned.now, &self.busy, &deps.credentials.outages())?;
             (due, next, closing)
         };
         for connection in due {
             self.busy.push(connection);
-            self.tasks.spawn(self.on.clone().end_all(connection));
+            self.tasks.spawn(self.deps.clone().revoke_all(connection));
         }
-        let finish: Rule<'_> = &|context, random| Ok(mount::finish(context, random)?);
-        if closing && commit(&self.on.state, finish).await? {
-            self.on.credentials.progress.send_replace(());
+        let finish: TxnPlanner<'_> =
+            &|context, random| Ok(mount::finish_unmounts(context, random)?);
+        if closing && commit(&self.deps.state, finish).await? {
+            self.deps.credentials.progress.send_replace(());
         }
         Ok(next)
     }
@@ -133,14 +138,14 @@ impl Ender {
 
 /// Returns the idle connections that have revocations due, up to the number of free slots, and the
 /// time until more are due, if known.
-fn due(
+fn due_connections(
     view: &View<'_>,
     now: UnixMillis,
     busy: &[ConnectionKey],
-    away: &Aways,
+    outages: &Outages,
 ) -> Result<(Vec<ConnectionKey>, Option<Duration>), Error> {
     let (mut due, mut next, mut last) = (Vec::new(), None::<Duration>, None);
-    let mut again = Vec::new();
+    let mut retries = Vec::new();
     while busy.len() + due.len() < CREDENTIAL_CONNECTIONS_MAX {
         let Some(connection) = credential::next_connection(view, last.as_ref())? else {
             break;
@@ -149,16 +154,16 @@ fn due(
         if busy.contains(&connection) {
             continue;
         }
-        let (rows, later) = credential::next_ended(view, &connection, now, (None, 1))?;
-        let wait = match (rows.is_empty(), away.get(&connection)) {
+        let (rows, later) = credential::next_due(view, &connection, now, (None, 1))?;
+        let wait = match (rows.is_empty(), outages.get(&connection)) {
             (false, None) => {
                 due.push(connection);
                 continue;
             }
-            (false, Some(away)) => {
-                let wait = away.until.saturating_duration_since(Instant::now());
+            (false, Some(outages)) => {
+                let wait = outages.retry_at.saturating_duration_since(Instant::now());
                 if wait.is_zero() {
-                    again.push((away.until, connection));
+                    retries.push((outages.retry_at, connection));
                     continue;
                 }
                 Some(wait)
@@ -169,64 +174,72 @@ fn due(
         };
         next = [next, wait].into_iter().flatten().min();
     }
-    let busy_again = busy.iter().filter(|busy| away.contains_key(busy)).count();
-    place_again(&mut due, again, (busy.len(), busy_again));
+    let busy_retries = busy
+        .iter()
+        .filter(|busy| outages.contains_key(busy))
+        .count();
+    schedule_retries(&mut due, retries, (busy.len(), busy_retries));
     Ok((due, next))
 }
 
 /// Gives slots to connections that were unreachable on their last attempt, longest waiting first.
 /// They get at most half of the slots, because each may hold one until it times out, and healthy
 /// connections must still find a slot.
-fn place_again(
+fn schedule_retries(
     due: &mut Vec<ConnectionKey>,
-    mut again: Vec<(Instant, ConnectionKey)>,
-    (busy, busy_again): (usize, usize),
+    mut retries: Vec<(Instant, ConnectionKey)>,
+    (busy, busy_retries): (usize, usize),
 ) {
     let free = CREDENTIAL_CONNECTIONS_MAX.saturating_sub(busy + due.len());
-    let room = (CREDENTIAL_CONNECTIONS_MAX / 2).saturating_sub(busy_again);
-    again.sort_unstable();
-    due.extend(again.into_iter().map(|(_, one)| one).take(free.min(room)));
+    let retry_slots = (CREDENTIAL_CONNECTIONS_MAX / 2).saturating_sub(busy_retries);
+    retries.sort_unstable();
+    due.extend(
+        retries
+            .into_iter()
+            .map(|(_, connection)| connection)
+            .take(free.min(retry_slots)),
+    );
 }
 
 /// A batch of revocations for one connection.
 #[derive(Default)]
-struct Step {
+struct RevocationBatch {
     /// Results that are already known: the credential no longer exists, or cannot be revoked.
-    results: Vec<(QueuedCredential, EndResult)>,
-    ended: Vec<EndedCredential>,
+    results: Vec<(QueuedCredential, RevocationResult)>,
+    to_revoke: Vec<CredentialRevocation>,
     queued: Vec<QueuedCredential>,
     is_paced: bool,
 }
 
-impl Step {
+impl RevocationBatch {
     /// Records the external system's results, which may cover only the start of the batch. Returns
     /// the first unprocessed credential. The next batch must start there, or it would wait for all
     /// later ones.
-    fn answered(
+    fn record_results(
         &mut self,
-        ended: Vec<Option<String>>,
-        began: UnixMillis,
+        errors: Vec<Option<String>>,
+        started_at: UnixMillis,
     ) -> Option<QueuedCredential> {
-        let left_out = self.queued.get(ended.len()).cloned();
-        let ended = ended.into_iter().map(|problem| match problem {
-            None => EndResult::Gone(began),
-            Some(problem) => EndResult::Refused(problem),
+        let first_unprocessed = self.queued.get(errors.len()).cloned();
+        let errors = errors.into_iter().map(|problem| match problem {
+            None => RevocationResult::Revoked(started_at),
+            Some(problem) => RevocationResult::Failed(problem),
         });
-        self.results.extend(self.queued.drain(..).zip(ended));
-        left_out
+        self.results.extend(self.queued.drain(..).zip(errors));
+        first_unprocessed
     }
 }
 
-impl On {
+impl RevocationDeps {
     /// Revokes a connection's credentials until none is due or the external system is unreachable.
-    async fn end_all(self, connection: ConnectionKey) -> ConnectionKey {
+    async fn revoke_all(self, connection: ConnectionKey) -> ConnectionKey {
         let mut last = None;
         loop {
-            match self.end_some(&connection, &mut last).await {
+            match self.revoke_batch(&connection, &mut last).await {
                 Ok(true) => {}
                 Ok(false) => return connection,
                 Err(problem) => {
-                    self.credentials.not_reached(connection, problem);
+                    self.credentials.record_outage(connection, problem);
                     self.credentials.progress.send_replace(());
                     return connection;
                 }
@@ -236,41 +249,41 @@ impl On {
 
     /// Revokes one batch, explicit revocations first, starting the scan at `last`. Returns `false`
     /// if nothing was due.
-    async fn end_some(
+    async fn revoke_batch(
         &self,
         connection: &ConnectionKey,
         last: &mut Option<QueuedCredential>,
     ) -> Result<bool, String> {
         let started = Instant::now();
-        let step = self.plan(connection, last).await;
-        let step = step.map_err(|error| error.message)?;
-        let Some(mut step) = step else {
+        let batch = self.plan(connection, last).await;
+        let batch = batch.map_err(|error| error.message)?;
+        let Some(mut batch) = batch else {
             return Ok(false);
         };
-        if !step.ended.is_empty() {
-            let began = UnixMillis::new(self.state.node.cluster_time_ms());
-            let ended = self.credentials.end(&step.ended).await?;
-            if let Some(left_out) = step.answered(ended, began) {
-                *last = Some(left_out);
+        if !batch.to_revoke.is_empty() {
+            let started_at = UnixMillis::new(self.state.node.cluster_time_ms());
+            let errors = self.credentials.revoke(&batch.to_revoke).await?;
+            if let Some(first_unprocessed) = batch.record_results(errors, started_at) {
+                *last = Some(first_unprocessed);
             }
         }
-        for (_, result) in &step.results {
-            if let EndResult::Refused(problem) = result {
+        for (_, result) in &batch.results {
+            if let RevocationResult::Failed(problem) = result {
                 tracing::warn!(
                     problem,
                     "the external system rejected a credential revocation; will retry"
                 );
             }
         }
-        let results = step.results;
-        let settle: Rule<'_> =
-            &|context, random| Ok(credential::settle(context, &results, random)?);
+        let results = batch.results;
+        let settle: TxnPlanner<'_> =
+            &|context, random| Ok(credential::record_results(context, &results, random)?);
         let settled = commit(&self.state, settle);
         settled.await.map_err(|error| error.message)?;
-        self.credentials.away().remove(connection);
+        self.credentials.outages().remove(connection);
         self.credentials.progress.send_replace(());
-        if step.is_paced {
-            pace::rest(started.elapsed()).await;
+        if batch.is_paced {
+            pace::pause(started.elapsed()).await;
         }
         Ok(true)
     }
@@ -279,48 +292,54 @@ impl On {
         &self,
         connection: &ConnectionKey,
         last: &mut Option<QueuedCredential>,
-    ) -> Result<Option<Step>, Error> {
-        let pinned = self.state.pin(false, Instant::now() + COMMIT_WAIT).await?;
+    ) -> Result<Option<RevocationBatch>, Error> {
+        let pinned = self
+            .state
+            .pin(false, Instant::now() + COMMIT_TIMEOUT)
+            .await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
-        let bounds = self.state.ttl.load_full();
-        let context = pinned.context(&view, &keys, &bounds, &(), None);
-        let wanted = (last.as_ref(), CREDENTIALS_ENDED_AT_ONCE);
-        let (rows, _) = credential::next_ended(&view, connection, pinned.now, wanted)?;
+        let ttl = self.state.ttl.load_full();
+        let context = pinned.context(&view, &keys, &ttl, &(), None);
+        let range = (last.as_ref(), CREDENTIAL_REVOCATION_BATCH);
+        let (rows, _) = credential::next_due(&view, connection, pinned.now, range)?;
         *last = rows.last().cloned();
         if rows.is_empty() {
             return Ok(None);
         }
-        let mut step = Step {
+        let mut batch = RevocationBatch {
             is_paced: is_paced(&rows, pinned.now),
-            ..Step::default()
+            ..RevocationBatch::default()
         };
         for queued in rows {
-            let Some(row) = view.glance::<Records>(&queued.lease)? else {
-                step.results.push((queued, EndResult::Gone(pinned.now)));
+            let Some(row) = view.peek_row::<Records>(&queued.lease)? else {
+                batch
+                    .results
+                    .push((queued, RevocationResult::Revoked(pinned.now)));
                 continue;
             };
-            match end_of(context, &row.value) {
-                Ok(ended) => {
-                    step.ended.push(ended);
-                    step.queued.push(queued);
+            match credential_revocation(context, &row.value) {
+                Ok(target) => {
+                    batch.to_revoke.push(target);
+                    batch.queued.push(queued);
                 }
-                Err(refusal) => {
-                    let problem = EndResult::Refused(refusal.to_string());
-                    step.results.push((queued, problem));
+                Err(error) => {
+                    let problem = RevocationResult::Failed(error.to_string());
+                    batch.results.push((queued, problem));
                 }
             }
         }
-        Ok(Some(step))
+        Ok(Some(batch))
     }
 }
 
 /// Returns whether to pause after this batch: it is full, none of it is overdue, and no caller is
 /// waiting for it.
 fn is_paced(rows: &[QueuedCredential], now: UnixMillis) -> bool {
-    let can_wait =
-        |row: &QueuedCredential| row.stage != Stage::Revoked && pace::has_time(row.at, now);
-    rows.len() >= CREDENTIALS_ENDED_AT_ONCE && rows.iter().all(can_wait)
+    let can_wait = |row: &QueuedCredential| {
+        row.stage != RevocationStage::Revoked && pace::can_pause(row.at, now)
+    };
+    rows.len() >= CREDENTIAL_REVOCATION_BATCH && rows.iter().all(can_wait)
 }
 
 #[cfg(test)]
@@ -338,52 +357,57 @@ mod tests {
                 mount: MountId::from_slice(&[1; 16]).unwrap(),
                 name: NameHash::ROOT,
             },
-            stage: Stage::Revoked,
+            stage: RevocationStage::Revoked,
             at: UnixMillis::new(at),
             lease: NameChain::from_slice(&[]).unwrap(),
         }
     }
 
     #[test]
-    fn only_many_that_have_just_expired_are_paced() {
-        let (many, late) = (CREDENTIALS_ENDED_AT_ONCE, crate::limits::PACE_LATE_MS_MAX);
-        for (stage, count, now, wanted) in [
-            (Stage::Expired, many, 1, true),
-            (Stage::Expired, many - 1, 1, false),
-            (Stage::Expired, many, late, false),
-            (Stage::Revoked, many, 1, false),
+    fn only_full_batches_of_recently_expired_credentials_are_paced() {
+        let (many, late) = (CREDENTIAL_REVOCATION_BATCH, crate::limits::PACE_LATE_MS_MAX);
+        for (stage, count, now, expected) in [
+            (RevocationStage::Expired, many, 1, true),
+            (RevocationStage::Expired, many - 1, 1, false),
+            (RevocationStage::Expired, many, late, false),
+            (RevocationStage::Revoked, many, 1, false),
         ] {
             let rows = vec![QueuedCredential { stage, ..queued(0) }; count];
             assert_eq!(
                 is_paced(&rows, UnixMillis::new(now)),
-                wanted,
+                expected,
                 "{stage:?} {count} {now}"
             );
         }
     }
 
     #[test]
-    fn what_a_system_had_no_time_for_is_next() {
-        let began = UnixMillis::new(9);
-        for (ended, left_out) in [(1, Some(queued(2))), (2, Some(queued(3))), (3, None)] {
-            let mut step = Step {
+    fn next_batch_starts_at_first_unprocessed_credential() {
+        let started_at = UnixMillis::new(9);
+        for (processed, first_unprocessed) in
+            [(1, Some(queued(2))), (2, Some(queued(3))), (3, None)]
+        {
+            let mut batch = RevocationBatch {
                 queued: [1, 2, 3].map(queued).to_vec(),
-                ..Step::default()
+                ..RevocationBatch::default()
             };
-            assert_eq!(step.answered(vec![None; ended], began), left_out);
-            let results = [1, 2, 3].map(|at| (queued(at), EndResult::Gone(began)));
-            assert_eq!(step.results, results[..ended]);
+            assert_eq!(
+                batch.record_results(vec![None; processed], started_at),
+                first_unprocessed
+            );
+            let results = [1, 2, 3].map(|at| (queued(at), RevocationResult::Revoked(started_at)));
+            assert_eq!(batch.results, results[..processed]);
         }
     }
 
     #[test]
-    fn systems_that_are_away_leave_places_to_others() {
+    fn unreachable_connections_use_at_most_half_of_the_slots() {
         let connection = |number: u8| ConnectionKey {
             mount: MountId::from_slice(&[number; 16]).unwrap(),
             name: NameHash::ROOT,
         };
         let now = Instant::now();
-        let again: Vec<_> = (0..200)
+        let retries: Vec<_> = (0..200)
             .map(|number| {
                 (
                     now + Duration::from_secs(200 - u64::from(number)),
@@ -392,18 +416,18 @@ mod tests {
             })
             .collect();
         let mut due = vec![connection(250)];
-        place_again(&mut due, again.clone(), (0, 0));
+        schedule_retries(&mut due, retries.clone(), (0, 0));
         let half = CREDENTIAL_CONNECTIONS_MAX / 2;
         // The connection that has waited longest comes first.
         assert_eq!((due.len(), due[1]), (1 + half, connection(199)));
-        for (busy, places) in [
+        for (busy, slots) in [
             ((half, half), 0),
             ((half, half - 1), 1),
             ((2 * half - 1, 0), 1),
         ] {
             let mut due = Vec::new();
-            place_again(&mut due, again.clone(), busy);
-            assert_eq!(due.len(), places, "{busy:?}");
+            schedule_retries(&mut due, retries.clone(), busy);
+            assert_eq!(due.len(), slots, "{busy:?}");
         }
     }
 }

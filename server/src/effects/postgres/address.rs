@@ -287,7 +287,7 @@ mod tests {
             username: "ad@min".to_owned(),
             password: Secret::new(String::new()),
             next_password: None,
-            authorities: String::new(),
+            ca_certificates: String::new(),
             certificate: Secret::new(String::new()),
             connections_max: 1,
         })

@@ -18,12 +18,12 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::either::Either;
 
 use super::{
-    NO_ANSWER,
+    TIMED_OUT,
     address::{Address, Host, Target, TlsMode},
-    session::{Failed, Session, describe},
+    session::{Session, SessionError, describe},
     statements, tls,
 };
-use crate::effects::https::is_outside;
+use crate::effects::https::is_allowed_address;
 
 type Stream = Either<TcpStream, UnixStream>;
 
@@ -48,7 +48,7 @@ impl From<String> for LoginError {
 
 impl LoginError {
     fn timed_out() -> Self {
-        NO_ANSWER.to_owned().into()
+        TIMED_OUT.to_owned().into()
     }
 
     /// Adds the failure of one more host.
@@ -175,7 +175,9 @@ impl Connector<'_> {
                 (name, found.map_err(|error| error.to_string())?.collect())
             }
         };
-        let allowed = found.into_iter().filter(|found| is_outside(found.ip()));
+        let allowed = found
+            .into_iter()
+            .filter(|found| is_allowed_address(found.ip()));
         let endpoints: Vec<_> = allowed.map(|found| Endpoint::Tcp(found, name)).collect();
         match endpoints.is_empty() {
             true => Err("link-local and cloud metadata addresses are blocked"
@@ -204,7 +206,7 @@ impl Connector<'_> {
         let mut session = logged_in.map_err(|_| LoginError::timed_out())??;
         let deadline = Instant::now() + limit;
         let is_writable = session.is_writable(deadline).await;
-        if !is_writable.map_err(Failed::into_problem)? {
+        if !is_writable.map_err(SessionError::into_message)? {
             return Err(LoginError {
                 problem: "the server is read-only".to_owned(),
                 is_password: false,
@@ -212,7 +214,7 @@ impl Connector<'_> {
             });
         }
         let configured = session.run(&statements::session(), deadline).await;
-        configured.map_err(Failed::into_problem)?;
+        configured.map_err(SessionError::into_message)?;
         Ok(session)
     }
 

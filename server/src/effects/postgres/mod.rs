@@ -18,9 +18,9 @@ use std::{
 };
 
 use tenure_backends::postgres::{
-    EndedUser, PostgresAnswer, PostgresCall, PostgresServer, PostgresWork,
+    PostgresCall, PostgresOperation, PostgresOutcome, PostgresServer, PostgresUserRevocation,
 };
-use tenure_core::{barrier::NameChain, lease::credential::Made, state::ConnectionKey};
+use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::{Instant, timeout_at},
@@ -28,23 +28,23 @@ use tokio::{
 
 use self::{
     connect::{HostCursor, LoginError},
-    revocation::Incomplete,
-    session::{Failed, Session},
+    revocation::IncompleteRevocation,
+    session::{Session, SessionError},
 };
-use super::orphans::Marked;
+use super::orphans::MarkedUser;
 use crate::limits::{
     DATABASE_CONNECT_MS_MAX, DATABASE_RETRY_MS_MAX, DATABASE_RETRY_MS_MIN,
     DATABASE_STATEMENT_MS_MAX,
 };
 
-const NO_ANSWER: &str = "timed out waiting for a response";
+const TIMED_OUT: &str = "timed out waiting for a response";
 
 /// This cluster's ID. Restoring a snapshot never copies it to another cluster.
 pub type ClusterId = [u8; 16];
 
 /// This node's session pools, one per connection.
 #[derive(Default)]
-pub struct Databases {
+pub struct DatabasePools {
     pools: Mutex<BTreeMap<ConnectionKey, Arc<Pool>>>,
 }
 
@@ -52,84 +52,93 @@ pub struct Databases {
 struct Pool {
     server: PostgresServer,
     cursor: HostCursor,
-    places: Semaphore,
+    permits: Semaphore,
     idle: Mutex<Vec<Session>>,
-    away: Mutex<Option<Away>>,
+    outage: Mutex<Option<Outage>>,
 }
 
 /// The backoff state of an unreachable server.
-struct Away {
+struct Outage {
     problem: String,
     /// The earliest time for the next attempt.
-    until: Instant,
-    wait: Duration,
+    retry_at: Instant,
+    backoff: Duration,
 }
 
 /// A session that is checked out of its pool.
-struct InUse<'a> {
+struct PooledSession<'a> {
     session: Session,
-    _place: SemaphorePermit<'a>,
+    _permit: SemaphorePermit<'a>,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Databases {
+impl DatabasePools {
     /// Executes a call.
-    pub async fn call(&self, call: &PostgresCall, deadline: Instant) -> PostgresAnswer {
-        if matches!(call.work, PostgresWork::Try | PostgresWork::CheckAdmin) {
+    pub async fn call(&self, call: &PostgresCall, deadline: Instant) -> PostgresOutcome {
+        if matches!(
+            call.work,
+            PostgresOperation::TestConnection | PostgresOperation::CheckAdmin
+        ) {
             return self.verify(call, deadline).await;
         }
         let pool = self.pool(&call.server);
-        let mut used = match pool.session(deadline).await {
-            Ok(used) => used,
-            Err(problem) => return PostgresAnswer::Unreachable(problem),
+        let mut pooled = match pool.session(deadline).await {
+            Ok(pooled) => pooled,
+            Err(problem) => return PostgresOutcome::Unreachable(problem),
         };
-        let done = match &call.work {
+        let result = match &call.work {
             // Checking out the session has already verified the login.
-            PostgresWork::LogIn | PostgresWork::Try | PostgresWork::CheckAdmin => Ok(()),
-            PostgresWork::Run(changed) => {
+            PostgresOperation::LogIn
+            | PostgresOperation::TestConnection
+            | PostgresOperation::CheckAdmin => Ok(()),
+            PostgresOperation::Run(changed) => {
                 let text = statements::change(changed);
-                used.session.run(&text, deadline).await
+                pooled.session.run(&text, deadline).await
             }
         };
-        pool.give_back(used.session);
-        match done {
-            Ok(()) => PostgresAnswer::Done,
-            Err(Failed::Broken(problem) | Failed::Late(problem)) => {
-                PostgresAnswer::Unreachable(problem)
+        pool.release(pooled.session);
+        match result {
+            Ok(()) => PostgresOutcome::Done,
+            Err(SessionError::ConnectionLost(problem) | SessionError::TimedOut(problem)) => {
+                PostgresOutcome::Unreachable(problem)
             }
-            Err(refused) => PostgresAnswer::Refused(refused.into_problem()),
+            Err(error) => PostgresOutcome::Refused(error.into_message()),
         }
     }
 
     /// Verifies a configuration that is not stored yet, on a session outside the pool.
-    async fn verify(&self, call: &PostgresCall, deadline: Instant) -> PostgresAnswer {
+    async fn verify(&self, call: &PostgresCall, deadline: Instant) -> PostgresOutcome {
         let server = &call.server;
         let opened = timeout_at(deadline, connect::verify(server)).await;
-        let session = match opened.unwrap_or_else(|_| Err(NO_ANSWER.to_owned().into())) {
+        let session = match opened.unwrap_or_else(|_| Err(TIMED_OUT.to_owned().into())) {
             Ok(session) => session,
-            Err(error) => return PostgresAnswer::Unreachable(error.problem),
+            Err(error) => return PostgresOutcome::Unreachable(error.problem),
         };
-        self.try_again(&server.connection);
-        if call.work != PostgresWork::CheckAdmin {
-            return PostgresAnswer::Done;
+        self.retry_now(&server.connection);
+        if call.work != PostgresOperation::CheckAdmin {
+            return PostgresOutcome::Done;
         }
         let Some(mut session) = session else {
-            return PostgresAnswer::Unreachable("the server is read-only".to_owned());
+            return PostgresOutcome::Unreachable("the server is read-only".to_owned());
         };
         let check = statements::check_admin(&server.connection);
         match session.run(&check, deadline).await {
-            Ok(()) => PostgresAnswer::Done,
-            Err(Failed::Refused(problem)) => PostgresAnswer::Refused(problem),
-            Err(failed) => PostgresAnswer::Unreachable(failed.into_problem()),
+            Ok(()) => PostgresOutcome::Done,
+            Err(SessionError::Rejected(problem)) => PostgresOutcome::Refused(problem),
+            Err(failed) => PostgresOutcome::Unreachable(failed.into_message()),
         }
     }
 
     /// Returns whether the server accepts the configured password, or `None` if that cannot be
     /// determined.
-    pub async fn admits(&self, server: &PostgresServer, deadline: Instant) -> Option<bool> {
+    pub async fn accepts_password(
+        &self,
+        server: &PostgresServer,
+        deadline: Instant,
+    ) -> Option<bool> {
         let pool = lock(&self.pools).get(&server.connection).cloned();
         let cursor = pool.map(|pool| pool.cursor.clone()).unwrap_or_default();
         match timeout_at(deadline, connect::open(server, &cursor)).await {
@@ -147,30 +156,44 @@ impl Databases {
         (lease, cluster): (&NameChain, Option<ClusterId>),
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> (PostgresAnswer, Made) {
-        let PostgresWork::Run(user) = &call.work else {
-            return (PostgresAnswer::Done, Made::No);
+    ) -> (PostgresOutcome, CreationOutcome) {
+        let PostgresOperation::Run(user) = &call.work else {
+            return (PostgresOutcome::Done, CreationOutcome::NotCreated);
         };
         let pool = self.pool(&call.server);
-        let mut used = match pool.session(deadline).await {
-            Ok(used) => used,
-            Err(problem) => return (PostgresAnswer::Unreachable(problem), Made::No),
+        let mut pooled = match pool.session(deadline).await {
+            Ok(pooled) => pooled,
+            Err(problem) => {
+                return (
+                    PostgresOutcome::Unreachable(problem),
+                    CreationOutcome::NotCreated,
+                );
+            }
         };
         let mark = statements::mark(cluster, &call.server.connection, Some(lease));
-        let done = (used.session)
+        let result = (pooled.session)
             .create((user, &mark), is_in_time, deadline)
             .await;
-        pool.give_back(used.session);
-        match done {
-            Ok(()) => (PostgresAnswer::Done, Made::Yes),
-            Err(Failed::Broken(problem)) => (PostgresAnswer::Unreachable(problem), Made::Maybe),
-            Err(Failed::Late(problem)) => (PostgresAnswer::Unreachable(problem), Made::Yes),
+        pool.release(pooled.session);
+        match result {
+            Ok(()) => (PostgresOutcome::Done, CreationOutcome::Finished),
+            Err(SessionError::ConnectionLost(problem)) => (
+                PostgresOutcome::Unreachable(problem),
+                CreationOutcome::Interrupted,
+            ),
+            Err(SessionError::TimedOut(problem)) => (
+                PostgresOutcome::Unreachable(problem),
+                CreationOutcome::Finished,
+            ),
             // The existing user belongs to someone else.
-            Err(Failed::Exists(problem)) => (PostgresAnswer::Refused(problem), Made::No),
+            Err(SessionError::UserExists(problem)) => (
+                PostgresOutcome::Refused(problem),
+                CreationOutcome::NotCreated,
+            ),
             // Statements that end their own transaction may leave a user behind.
-            Err(refused) => {
-                let problem = statements::without_password(refused.into_problem(), Some(user));
-                (PostgresAnswer::Refused(problem), Made::Yes)
+            Err(error) => {
+                let problem = statements::redact_password(error.into_message(), Some(user));
+                (PostgresOutcome::Refused(problem), CreationOutcome::Finished)
             }
         }
     }
@@ -180,18 +203,21 @@ impl Databases {
     ///
     /// # Errors
     /// The query fails.
-    pub async fn marked(
+    pub async fn list_marked_users(
         &self,
         (server, cluster): (&PostgresServer, Option<ClusterId>),
         after: &str,
         deadline: Instant,
-    ) -> Result<Vec<Marked>, String> {
+    ) -> Result<Vec<MarkedUser>, String> {
         let pool = self.pool(server);
-        let mut used = pool.session(deadline).await?;
+        let mut pooled = pool.session(deadline).await?;
         let mark = statements::mark(cluster, &server.connection, None);
-        let found = used.session.marked(&mark, after, deadline).await;
-        pool.give_back(used.session);
-        found.map_err(Failed::into_problem)
+        let found = pooled
+            .session
+            .list_marked_users(&mark, after, deadline)
+            .await;
+        pool.release(pooled.session);
+        found.map_err(SessionError::into_message)
     }
 
     /// Sets a password, provided that `is_in_time` holds when the statements are sent. A call that
@@ -202,24 +228,34 @@ impl Databases {
         call: &PostgresCall,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> (PostgresAnswer, Made) {
+    ) -> (PostgresOutcome, CreationOutcome) {
         let user = match &call.work {
-            PostgresWork::Run(user) => Some(user),
-            PostgresWork::LogIn | PostgresWork::Try | PostgresWork::CheckAdmin => None,
+            PostgresOperation::Run(user) => Some(user),
+            PostgresOperation::LogIn
+            | PostgresOperation::TestConnection
+            | PostgresOperation::CheckAdmin => None,
         };
         let pool = self.pool(&call.server);
-        let mut used = match pool.session(deadline).await {
-            Ok(used) => used,
-            Err(problem) => return (PostgresAnswer::Unreachable(problem), Made::No),
+        let mut pooled = match pool.session(deadline).await {
+            Ok(pooled) => pooled,
+            Err(problem) => {
+                return (
+                    PostgresOutcome::Unreachable(problem),
+                    CreationOutcome::NotCreated,
+                );
+            }
         };
-        let done = used.session.rotate(user, is_in_time, deadline).await;
-        pool.give_back(used.session);
-        match done {
-            Ok(()) => (PostgresAnswer::Done, Made::Yes),
-            Err(Failed::Broken(problem)) => (PostgresAnswer::Unreachable(problem), Made::Maybe),
-            Err(refused) => {
-                let problem = statements::without_password(refused.into_problem(), user);
-                (PostgresAnswer::Refused(problem), Made::Yes)
+        let result = pooled.session.rotate(user, is_in_time, deadline).await;
+        pool.release(pooled.session);
+        match result {
+            Ok(()) => (PostgresOutcome::Done, CreationOutcome::Finished),
+            Err(SessionError::ConnectionLost(problem)) => (
+                PostgresOutcome::Unreachable(problem),
+                CreationOutcome::Interrupted,
+            ),
+            Err(error) => {
+                let problem = statements::redact_password(error.into_message(), user);
+                (PostgresOutcome::Refused(problem), CreationOutcome::Finished)
             }
         }
     }
@@ -235,17 +271,17 @@ impl Databases {
     ///
     /// # Errors
     /// The server is unreachable, or busy with other work.
-    pub async fn end(
+    pub async fn revoke(
         &self,
         server: &PostgresServer,
-        users: &[EndedUser],
+        users: &[PostgresUserRevocation],
     ) -> Result<Vec<Option<String>>, String> {
         let pool = self.pool(server);
-        let enough = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
+        let stop_at = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
         // One failure rolls back the whole batch, so the users are then revoked one by one.
         let mut committed = None;
         if users.len() > 1 {
-            match pool.end(users).await? {
+            match pool.revoke(users).await? {
                 None => return Ok(vec![None; users.len()]),
                 Some(incomplete) => {
                     committed = incomplete.is_committed.then_some(incomplete.problem)
@@ -254,16 +290,16 @@ impl Databases {
         }
         let mut results = Vec::with_capacity(users.len());
         for user in users {
-            let user = EndedUser {
+            let user = PostgresUserRevocation {
                 is_retry: committed.is_some() || user.is_retry,
                 ..user.clone()
             };
-            match pool.end(&[user]).await {
+            match pool.revoke(&[user]).await {
                 Ok(result) => results.push(result.map(|incomplete| incomplete.problem)),
                 Err(problem) if results.is_empty() && committed.is_none() => return Err(problem),
                 Err(_) => break,
             }
-            if Instant::now() >= enough {
+            if Instant::now() >= stop_at {
                 break;
             }
         }
@@ -279,20 +315,20 @@ impl Databases {
         lock(&self.pools).retain(|_, pool| {
             let mut idle = lock(&pool.idle);
             idle.retain(Session::is_fresh);
-            let away = lock(&pool.away);
-            let is_away = away
+            let outage = lock(&pool.outage);
+            let is_in_backoff = outage
                 .as_ref()
-                .is_some_and(|away| Instant::now() < away.until);
-            !idle.is_empty() || is_away || Arc::strong_count(pool) > 1
+                .is_some_and(|outage| Instant::now() < outage.retry_at);
+            !idle.is_empty() || is_in_backoff || Arc::strong_count(pool) > 1
         });
     }
 
     /// Ends a connection's backoff, so that the next caller tries the server immediately.
-    pub fn try_again(&self, connection: &ConnectionKey) {
+    pub fn retry_now(&self, connection: &ConnectionKey) {
         if let Some(pool) = lock(&self.pools).get(connection)
-            && let Some(away) = &mut *lock(&pool.away)
+            && let Some(outage) = &mut *lock(&pool.outage)
         {
-            away.until = Instant::now();
+            outage.retry_at = Instant::now();
         }
     }
 
@@ -310,11 +346,11 @@ impl Databases {
         }
         // The connection is new, or its configuration has changed.
         let pool = Arc::new(Pool {
-            places: Semaphore::new(usize::try_from(server.connections_max).unwrap_or(1).max(1)),
+            permits: Semaphore::new(usize::try_from(server.connections_max).unwrap_or(1).max(1)),
             server: server.clone(),
             cursor: HostCursor::default(),
             idle: Mutex::default(),
-            away: Mutex::default(),
+            outage: Mutex::default(),
         });
         pools.insert(server.connection, Arc::clone(&pool));
         pool
@@ -325,52 +361,55 @@ impl Pool {
     /// Revokes users in one transaction, and returns why that is incomplete, if it is. A working
     /// session that breaks during the revocation counts as a failure of these users, not as an
     /// outage.
-    async fn end(&self, users: &[EndedUser]) -> Result<Option<Incomplete>, String> {
+    async fn revoke(
+        &self,
+        users: &[PostgresUserRevocation],
+    ) -> Result<Option<IncompleteRevocation>, String> {
         // One statement timeout to wait for the lock, and two for the work.
-        let most = Duration::from_millis(3 * DATABASE_STATEMENT_MS_MAX);
-        let deadline = Instant::now() + most;
-        let mut used = self.session(deadline).await?;
-        let ended = revocation::revoke(&mut used.session, users, deadline).await;
-        self.give_back(used.session);
-        ended
+        let timeout = Duration::from_millis(3 * DATABASE_STATEMENT_MS_MAX);
+        let deadline = Instant::now() + timeout;
+        let mut pooled = self.session(deadline).await?;
+        let result = revocation::revoke(&mut pooled.session, users, deadline).await;
+        self.release(pooled.session);
+        result
     }
 
-    async fn session(&self, deadline: Instant) -> Result<InUse<'_>, String> {
-        let place = timeout_at(deadline, self.places.acquire()).await;
-        let place =
-            place.map_err(|_| "timed out waiting for a free database connection".to_owned())?;
-        let place = place.map_err(|_| "the connection pool is closed".to_owned())?;
-        let in_use = |session| InUse {
+    async fn session(&self, deadline: Instant) -> Result<PooledSession<'_>, String> {
+        let permit = timeout_at(deadline, self.permits.acquire()).await;
+        let permit =
+            permit.map_err(|_| "timed out waiting for a free database connection".to_owned())?;
+        let permit = permit.map_err(|_| "the connection pool is closed".to_owned())?;
+        let check_out = |session| PooledSession {
             session,
-            _place: place,
+            _permit: permit,
         };
-        while let Some(mut session) = self.take() {
+        while let Some(mut session) = self.take_idle() {
             // The server may have disappeared or become read-only since the session was last used.
-            let soon = Instant::now() + Duration::from_millis(DATABASE_CONNECT_MS_MAX);
-            if session.is_writable(deadline.min(soon)).await == Ok(true) {
-                return Ok(in_use(session));
+            let check_deadline = Instant::now() + Duration::from_millis(DATABASE_CONNECT_MS_MAX);
+            if session.is_writable(deadline.min(check_deadline)).await == Ok(true) {
+                return Ok(check_out(session));
             }
             // Each of the other sessions would take as long to time out.
-            if Instant::now() >= soon {
+            if Instant::now() >= check_deadline {
                 lock(&self.idle).clear();
             }
         }
-        let wait = self.may_try()?;
+        let backoff = self.check_backoff()?;
         let opened = timeout_at(deadline, connect::open(&self.server, &self.cursor)).await;
         if opened.is_err() {
             self.cursor.advance();
         }
-        match opened.unwrap_or_else(|_| Err(NO_ANSWER.to_owned().into())) {
+        match opened.unwrap_or_else(|_| Err(TIMED_OUT.to_owned().into())) {
             Ok(session) => {
-                *lock(&self.away) = None;
-                Ok(in_use(session))
+                *lock(&self.outage) = None;
+                Ok(check_out(session))
             }
             Err(LoginError { problem, .. }) => {
                 tracing::warn!(problem, "failed to connect to the database");
-                *lock(&self.away) = Some(Away {
+                *lock(&self.outage) = Some(Outage {
                     problem: problem.clone(),
-                    until: Instant::now() + wait,
-                    wait,
+                    retry_at: Instant::now() + backoff,
+                    backoff,
                 });
                 Err(problem)
             }
@@ -379,29 +418,29 @@ impl Pool {
 
     /// Fails if the server is in backoff. Otherwise returns the backoff to apply if this attempt
     /// fails.
-    fn may_try(&self) -> Result<Duration, String> {
-        let mut away = lock(&self.away);
-        let Some(away) = &mut *away else {
+    fn check_backoff(&self) -> Result<Duration, String> {
+        let mut outage = lock(&self.outage);
+        let Some(outage) = &mut *outage else {
             return Ok(Duration::from_millis(DATABASE_RETRY_MS_MIN));
         };
         let now = Instant::now();
-        if now < away.until {
-            return Err(away.problem.clone());
+        if now < outage.retry_at {
+            return Err(outage.problem.clone());
         }
         // Hold off other callers while this one probes the server.
-        away.until = now + away.wait;
-        Ok((away.wait * 2).min(Duration::from_millis(DATABASE_RETRY_MS_MAX)))
+        outage.retry_at = now + outage.backoff;
+        Ok((outage.backoff * 2).min(Duration::from_millis(DATABASE_RETRY_MS_MAX)))
     }
 
-    fn take(&self) -> Option<Session> {
+    fn take_idle(&self) -> Option<Session> {
         let mut idle = lock(&self.idle);
         idle.retain(Session::is_fresh);
         idle.pop()
     }
 
-    fn give_back(&self, mut session: Session) {
+    fn release(&self, mut session: Session) {
         if session.is_reusable() {
-            session.since = Instant::now();
+            session.last_used = Instant::now();
             lock(&self.idle).push(session);
         }
     }

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use postgres_protocol::escape::escape_identifier;
-use tenure_backends::postgres::EndedUser;
+use tenure_backends::postgres::PostgresUserRevocation;
 use tokio::time::{Instant, sleep};
 
 use super::{
     script::{self, array, array_variable, do_block, variable},
-    session::{Failed, Session},
+    session::{Session, SessionError},
     statements::with_name,
 };
 use crate::limits::{
@@ -26,7 +26,7 @@ const LOGIN_WAIT_MS: u64 = 1_000;
 const LISTED_SESSIONS_MAX: usize = 8;
 
 /// Why some users are not revoked.
-pub(super) struct Incomplete {
+pub(super) struct IncompleteRevocation {
     pub problem: String,
     /// Whether the users may have been dropped, so that only their sessions remain.
     pub is_committed: bool,
@@ -38,9 +38,9 @@ pub(super) struct Incomplete {
 /// The advisory lock is not available in time, which is not the fault of these users.
 pub(super) async fn revoke(
     session: &mut Session,
-    users: &[EndedUser],
+    users: &[PostgresUserRevocation],
     deadline: Instant,
-) -> Result<Option<Incomplete>, String> {
+) -> Result<Option<IncompleteRevocation>, String> {
     let mut revocation = Revocation {
         session,
         users,
@@ -48,48 +48,48 @@ pub(super) async fn revoke(
         is_committed: false,
     };
     // This runs without the advisory lock, so that no holder of the lock can extend a user's access.
-    if let Err(failed) = revocation.lock_out().await
+    if let Err(error) = revocation.lock_out().await
         && !revocation.session.is_open()
     {
-        return Ok(Some(revocation.explain(failed).await));
+        return Ok(Some(revocation.explain(error).await));
     }
     let waited = revocation.run(&script::lock()).await;
-    waited.map_err(Failed::into_problem)?;
+    waited.map_err(SessionError::into_message)?;
     revocation.session.revoked += users.len();
     match revocation.remove().await {
         Ok(()) => Ok(None),
-        Err(failed) => Ok(Some(revocation.explain(failed).await)),
+        Err(error) => Ok(Some(revocation.explain(error).await)),
     }
 }
 
 struct Revocation<'a> {
     session: &'a mut Session,
-    users: &'a [EndedUser],
+    users: &'a [PostgresUserRevocation],
     deadline: Instant,
     is_committed: bool,
 }
 
 impl Revocation<'_> {
-    async fn run(&mut self, text: &str) -> Result<(), Failed> {
+    async fn run(&mut self, text: &str) -> Result<(), SessionError> {
         self.session.run(text, self.deadline).await
     }
 
     /// Returns the first column of a query's result.
-    async fn column(&mut self, query: &str) -> Result<Vec<String>, Failed> {
+    async fn column(&mut self, query: &str) -> Result<Vec<String>, SessionError> {
         let rows = self.session.query(query, self.deadline).await?;
         let values = rows.into_iter().filter_map(|row| row.into_iter().next());
         Ok(values.collect())
     }
 
     /// Returns a column of `pg_roles` for the users that exist.
-    async fn role_column(&mut self, column: &str) -> Result<Vec<String>, Failed> {
+    async fn role_column(&mut self, column: &str) -> Result<Vec<String>, SessionError> {
         let names = array("name", names(self.users));
         let query = format!("SELECT {column} FROM pg_roles WHERE rolname = ANY ({names})");
         self.column(&query).await
     }
 
     /// Commits NOLOGIN, and then signals the sessions that logged in before the commit.
-    async fn lock_out(&mut self) -> Result<(), Failed> {
+    async fn lock_out(&mut self) -> Result<(), SessionError> {
         self.run(&disable_login(self.users)).await?;
         let names = array("name", names(self.users));
         let pids = self.sessions(&format!("usename = ANY ({names})")).await?;
@@ -99,7 +99,7 @@ impl Revocation<'_> {
         }
     }
 
-    async fn remove(&mut self) -> Result<(), Failed> {
+    async fn remove(&mut self) -> Result<(), SessionError> {
         // A creation or renewal that held the lock may have enabled a login since the first attempt.
         let cleanup = do_block(
             &[script::mark_pattern()],
@@ -113,31 +113,34 @@ impl Revocation<'_> {
         if oids.len() < self.users.len() {
             return self.check_missing().await;
         }
-        let of_users = format!("usesysid = ANY ({})", array("oid", &oids));
+        let user_condition = format!("usesysid = ANY ({})", array("oid", &oids));
         // Revocation statements may call a function that has the privileges which the admin lacks.
         let has_statements = self.users.iter().all(|user| !user.texts.is_empty());
-        match self.close_sessions(&of_users, Wait::IfSignalled).await {
-            Err(Failed::Refused(_)) if has_statements => {}
+        match self
+            .close_sessions(&user_condition, Wait::IfSignalled)
+            .await
+        {
+            Err(SessionError::Rejected(_)) if has_statements => {}
             closed => closed?,
         }
         let removed = self.run(&remove(self.users)).await;
         // A connection can break after the commit.
-        self.is_committed = matches!(removed, Ok(()) | Err(Failed::Broken(_)));
+        self.is_committed = matches!(removed, Ok(()) | Err(SessionError::ConnectionLost(_)));
         removed?;
-        self.close_sessions(&of_users, Wait::Always).await
+        self.close_sessions(&user_condition, Wait::Always).await
     }
 
     /// Succeeds if the only user was never created, or is gone with all its sessions.
-    async fn check_missing(&mut self) -> Result<(), Failed> {
+    async fn check_missing(&mut self) -> Result<(), SessionError> {
         let [user] = self.users else {
-            return Err(Failed::Refused("a user does not exist".to_owned()));
+            return Err(SessionError::Rejected("a user does not exist".to_owned()));
         };
         let name = array("text", [&user.name]);
         let query = format!(
             "SELECT rolname FROM pg_roles WHERE lower(rolname::text) = lower(({name})[1]) LIMIT 1"
         );
         if let Some(other) = self.column(&query).await?.pop() {
-            return Err(Failed::Refused(format!(
+            return Err(SessionError::Rejected(format!(
                 "user {:?} does not exist, but {other:?} does: put {{{{name}}}} in double quotes in \
                  creation_statements, and drop that user by hand",
                 user.name
@@ -159,13 +162,13 @@ impl Revocation<'_> {
     }
 
     /// Returns the process IDs of the sessions that match a condition on `pg_stat_activity`.
-    async fn sessions(&mut self, condition: &str) -> Result<Vec<String>, Failed> {
+    async fn sessions(&mut self, condition: &str) -> Result<Vec<String>, SessionError> {
         let query = format!("SELECT pid FROM pg_stat_activity WHERE {condition} ORDER BY pid");
         self.column(&query).await
     }
 
     /// Terminates the sessions that match a condition, and waits until they have exited.
-    async fn close_sessions(&mut self, condition: &str, wait: Wait) -> Result<(), Failed> {
+    async fn close_sessions(&mut self, condition: &str, wait: Wait) -> Result<(), SessionError> {
         let give_up = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
         let mut denied = None;
         loop {
@@ -179,7 +182,7 @@ impl Revocation<'_> {
             }
             if denied.is_none() {
                 match self.run(&terminate(&pids)).await {
-                    Err(Failed::Refused(reason)) => denied = Some(reason),
+                    Err(SessionError::Rejected(reason)) => denied = Some(reason),
                     signalled => signalled?,
                 }
             }
@@ -188,8 +191,8 @@ impl Revocation<'_> {
     }
 
     /// Describes a failure, and notes if the user can still log in.
-    async fn explain(&mut self, failed: Failed) -> Incomplete {
-        let mut problem = failed.into_problem();
+    async fn explain(&mut self, error: SessionError) -> IncompleteRevocation {
+        let mut problem = error.into_message();
         if problem.contains(COMMIT_GUARD) {
             problem = "revocation_statements must not commit their transaction".to_owned();
         }
@@ -199,7 +202,7 @@ impl Revocation<'_> {
         {
             problem = format!("the user can still log in: {problem}");
         }
-        Incomplete {
+        IncompleteRevocation {
             problem,
             is_committed: self.is_committed,
         }
@@ -215,18 +218,20 @@ enum Wait {
     Always,
 }
 
-fn sessions_remain(pids: &[String], reason: &str) -> Failed {
+fn sessions_remain(pids: &[String], reason: &str) -> SessionError {
     let listed = pids.get(..LISTED_SESSIONS_MAX).unwrap_or(pids).join(", ");
-    Failed::Refused(format!(
+    SessionError::Rejected(format!(
         "sessions are still open (process IDs {listed}) and need pg_terminate_backend: {reason}"
     ))
 }
 
-fn names<'a>(users: impl IntoIterator<Item = &'a EndedUser>) -> impl Iterator<Item = &'a str> {
+fn names<'a>(
+    users: impl IntoIterator<Item = &'a PostgresUserRevocation>,
+) -> impl Iterator<Item = &'a str> {
     users.into_iter().map(|user| user.name.as_str())
 }
 
-fn disable_login(users: &[EndedUser]) -> String {
+fn disable_login(users: &[PostgresUserRevocation]) -> String {
     let variables = [
         array_variable("names", "name", names(users)),
         script::lock_limits(DATABASE_DISABLE_LOGIN_MS_MAX),
@@ -234,7 +239,7 @@ fn disable_login(users: &[EndedUser]) -> String {
     do_block(&variables, include_str!("sql/disable_login.sql"))
 }
 
-fn finish_logins(users: &[EndedUser]) -> String {
+fn finish_logins(users: &[PostgresUserRevocation]) -> String {
     let variables = [
         array_variable("names", "name", names(users)),
         variable("wait_max", "interval", format!("{LOGIN_WAIT_MS} ms")),
@@ -254,7 +259,7 @@ IF failure IS NOT NULL THEN RAISE EXCEPTION '%', failure; END IF; END;"
 
 /// Returns the transaction that drops users or runs their revocation statements. It holds the advisory lock, so it
 /// has one time limit as a whole and does not wait long for a table.
-fn remove(users: &[EndedUser]) -> String {
+fn remove(users: &[PostgresUserRevocation]) -> String {
     let mut steps = vec![do_block(
         &[array_variable("names", "name", names(users))],
         "DECLARE target name; BEGIN FOREACH target IN ARRAY names LOOP\n-- include join.sql\nEND LOOP; END;",
@@ -332,8 +337,8 @@ fn without_commit(statements: &str) -> String {
 mod tests {
     use super::*;
 
-    fn user(texts: &[&str]) -> EndedUser {
-        EndedUser {
+    fn user(texts: &[&str]) -> PostgresUserRevocation {
+        PostgresUserRevocation {
             name: "v-\"a".to_owned(),
             texts: texts.iter().map(|text| (*text).to_owned()).collect(),
             source: "db/creds/app".to_owned(),
@@ -357,7 +362,7 @@ mod tests {
 
     #[test]
     fn only_plain_commits_are_removed() {
-        for (given, expected) in [
+        for (input, expected) in [
             ("BEGIN; DROP ROLE a;\ncommit;", "BEGIN; DROP ROLE a;"),
             ("COMMIT  work", ""),
             ("BEGIN; DROP ROLE a;\n-- done\nEND;", "BEGIN; DROP ROLE a;"),
@@ -370,7 +375,7 @@ mod tests {
                 "SELECT 'a;b'; SELECT commit()",
             ),
         ] {
-            assert_eq!(without_commit(given), expected);
+            assert_eq!(without_commit(input), expected);
         }
     }
 }

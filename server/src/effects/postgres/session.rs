@@ -15,33 +15,33 @@ use tokio_postgres::{
 };
 use zeroize::Zeroizing;
 
-use super::{NO_ANSWER, script, statements};
+use super::{TIMED_OUT, script, statements};
 use crate::{
-    effects::orphans::Marked,
-    limits::{DATABASE_IDLE_MS_MAX, DATABASE_SESSION_ENDED_USERS_MAX, DATABASE_STATEMENT_MS_MAX},
+    effects::orphans::MarkedUser,
+    limits::{DATABASE_IDLE_MS_MAX, DATABASE_SESSION_DROPPED_USERS_MAX, DATABASE_STATEMENT_MS_MAX},
 };
 
 /// Why a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Failed {
+pub(super) enum SessionError {
     /// The server rejected it and rolled it back.
-    Refused(String),
+    Rejected(String),
     /// It was rolled back because a user of this name already exists.
-    Exists(String),
+    UserExists(String),
     /// It was rolled back because it timed out.
-    Late(String),
+    TimedOut(String),
     /// The connection broke or the server did not respond in time. The transaction may have committed, or still may.
-    Broken(String),
+    ConnectionLost(String),
 }
 
-impl Failed {
+impl SessionError {
     /// Returns the error message.
-    pub fn into_problem(self) -> String {
+    pub fn into_message(self) -> String {
         match self {
-            Self::Refused(problem)
-            | Self::Exists(problem)
-            | Self::Late(problem)
-            | Self::Broken(problem) => problem,
+            Self::Rejected(problem)
+            | Self::UserExists(problem)
+            | Self::TimedOut(problem)
+            | Self::ConnectionLost(problem) => problem,
         }
     }
 }
@@ -54,7 +54,7 @@ pub(super) struct Session {
     /// How many users it has tried to revoke.
     pub revoked: usize,
     /// When it was last used.
-    pub since: Instant,
+    pub last_used: Instant,
 }
 
 impl Drop for Session {
@@ -74,7 +74,7 @@ impl Session {
             task,
             is_busy: false,
             revoked: 0,
-            since: Instant::now(),
+            last_used: Instant::now(),
         }
     }
 
@@ -85,30 +85,30 @@ impl Session {
 
     /// Returns whether the session may return to the pool.
     pub fn is_reusable(&self) -> bool {
-        self.is_open() && self.revoked < DATABASE_SESSION_ENDED_USERS_MAX
+        self.is_open() && self.revoked < DATABASE_SESSION_DROPPED_USERS_MAX
     }
 
     /// Returns whether the session may stay in the pool.
     pub fn is_fresh(&self) -> bool {
-        let most = Duration::from_millis(DATABASE_IDLE_MS_MAX);
-        self.is_reusable() && self.since.elapsed() < most
+        let idle_timeout = Duration::from_millis(DATABASE_IDLE_MS_MAX);
+        self.is_reusable() && self.last_used.elapsed() < idle_timeout
     }
 
     /// Runs statements as one transaction. No transaction depends on the session state of an earlier one, so a
     /// pooler may run each on a different connection.
-    pub async fn run(&mut self, text: &str, deadline: Instant) -> Result<(), Failed> {
+    pub async fn run(&mut self, text: &str, deadline: Instant) -> Result<(), SessionError> {
         let timeout =
             format!("BEGIN; SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX};\n");
         let text = Zeroizing::new([&timeout, text, "\n;COMMIT"].concat());
         self.is_busy = true;
-        let done = timeout_at(deadline, self.client.batch_execute(&text)).await;
-        let done = self.finish(done);
-        if done.is_err() && self.is_open() {
+        let result = timeout_at(deadline, self.client.batch_execute(&text)).await;
+        let result = self.finish(result);
+        if result.is_err() && self.is_open() {
             self.is_busy = true;
             let rolled_back = timeout_at(deadline, self.client.batch_execute("ROLLBACK")).await;
             self.is_busy = !matches!(rolled_back, Ok(Ok(())));
         }
-        done
+        result
     }
 
     /// Runs a query on the system catalogs and returns its rows. NULL becomes an empty string.
@@ -116,11 +116,11 @@ impl Session {
         &mut self,
         query: &str,
         deadline: Instant,
-    ) -> Result<Vec<Vec<String>>, Failed> {
+    ) -> Result<Vec<Vec<String>>, SessionError> {
         let query = format!("SET LOCAL search_path = pg_catalog, pg_temp; {query}");
         self.is_busy = true;
-        let done = timeout_at(deadline, self.client.simple_query(&query)).await;
-        let rows = self.finish(done)?.into_iter().filter_map(|message| {
+        let result = timeout_at(deadline, self.client.simple_query(&query)).await;
+        let rows = self.finish(result)?.into_iter().filter_map(|message| {
             let SimpleQueryMessage::Row(row) = message else {
                 return None;
             };
@@ -135,14 +135,14 @@ impl Session {
     }
 
     /// Returns the only value of a query's result.
-    async fn value(&mut self, query: &str, deadline: Instant) -> Result<String, Failed> {
+    async fn value(&mut self, query: &str, deadline: Instant) -> Result<String, SessionError> {
         let rows = self.query(query, deadline).await?;
         let value = rows.into_iter().flatten().next();
-        value.ok_or_else(|| Failed::Refused("the server returned no row".to_owned()))
+        value.ok_or_else(|| SessionError::Rejected("the server returned no row".to_owned()))
     }
 
     /// Returns whether the server accepts writes. A standby does not, nor does a primary that is being demoted.
-    pub async fn is_writable(&mut self, deadline: Instant) -> Result<bool, Failed> {
+    pub async fn is_writable(&mut self, deadline: Instant) -> Result<bool, SessionError> {
         let read_only = self.value("SHOW transaction_read_only", deadline).await?;
         Ok(read_only == "off")
     }
@@ -153,11 +153,11 @@ impl Session {
         &mut self,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> Result<String, Failed> {
+    ) -> Result<String, SessionError> {
         let time = self.value(&statements::deadline(), deadline).await?;
         match is_in_time() {
             true => Ok(time),
-            false => Err(Failed::Refused(
+            false => Err(SessionError::Rejected(
                 "timed out before the statements could run".to_owned(),
             )),
         }
@@ -169,7 +169,7 @@ impl Session {
         (user, mark): (&Statements, &str),
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), SessionError> {
         let commit_by = self.commit_deadline(is_in_time, deadline).await?;
         self.run(&statements::create(user, mark, &commit_by), deadline)
             .await
@@ -181,10 +181,10 @@ impl Session {
         user: Option<&Statements>,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), SessionError> {
         let waited = self.run(&script::lock(), deadline).await;
         // The holder of the lock may be an earlier attempt, whose outcome is unknown.
-        waited.map_err(|failed| Failed::Broken(failed.into_problem()))?;
+        waited.map_err(|error| SessionError::ConnectionLost(error.into_message()))?;
         let Some(user) = user else {
             return Ok(());
         };
@@ -194,14 +194,14 @@ impl Session {
     }
 
     /// Returns a page of the users whose mark starts with `mark`, each with the key of its lease.
-    pub async fn marked(
+    pub async fn list_marked_users(
         &mut self,
         mark: &str,
         after: &str,
         deadline: Instant,
-    ) -> Result<Vec<Marked>, Failed> {
+    ) -> Result<Vec<MarkedUser>, SessionError> {
         let rows = self
-            .query(&statements::marked(mark, after), deadline)
+            .query(&statements::marked_users_query(mark, after), deadline)
             .await?;
         let marked = rows.into_iter().filter_map(|row| {
             let [name, lease] = <[String; 2]>::try_from(row).ok()?;
@@ -212,21 +212,25 @@ impl Session {
 
     fn finish<T>(
         &mut self,
-        done: Result<Result<T, tokio_postgres::Error>, tokio::time::error::Elapsed>,
-    ) -> Result<T, Failed> {
-        let Ok(done) = done else {
-            return Err(Failed::Broken(NO_ANSWER.to_owned()));
+        result: Result<Result<T, tokio_postgres::Error>, tokio::time::error::Elapsed>,
+    ) -> Result<T, SessionError> {
+        let Ok(result) = result else {
+            return Err(SessionError::ConnectionLost(TIMED_OUT.to_owned()));
         };
         self.is_busy = false;
-        done.map_err(|error| {
+        result.map_err(|error| {
             let problem = describe(&error);
             // A fatal error may arrive after the commit.
             let rejected = error.as_db_error();
             match rejected.filter(|error| error.parsed_severity() == Some(Severity::Error)) {
-                None => Failed::Broken(problem),
-                Some(error) if *error.code() == SqlState::QUERY_CANCELED => Failed::Late(problem),
-                Some(error) if error.code().code() == statements::EXISTS => Failed::Exists(problem),
-                Some(_) => Failed::Refused(problem),
+                None => SessionError::ConnectionLost(problem),
+                Some(error) if *error.code() == SqlState::QUERY_CANCELED => {
+                    SessionError::TimedOut(problem)
+                }
+                Some(error) if error.code().code() == statements::USER_EXISTS_CODE => {
+                    SessionError::UserExists(problem)
+                }
+                Some(_) => SessionError::Rejected(problem),
             }
         })
     }

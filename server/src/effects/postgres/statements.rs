@@ -17,17 +17,19 @@ use crate::limits::{DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX, MARKE
 
 const EXPIRATION: &str = "{{expiration}}";
 /// The prefix of a password hash as PostgreSQL stores it.
-const KEPT_PASSWORD: &str = "SCRAM-SHA-256$";
+const SCRAM_PREFIX: &str = "SCRAM-SHA-256$";
 /// The SQLSTATE raised when a user with the requested name already exists.
-pub(super) const EXISTS: &str = "TN001";
+pub(super) const USER_EXISTS_CODE: &str = "TN001";
 /// A user's `VALID UNTIL` is this much later than its TTL implies, because the lease's TTL starts
 /// only after the user is created.
 const EXPIRATION_MARGIN_SECONDS: u64 = 15;
 
 /// Returns the settings of a new session. The server cancels slow work even if Tenure no longer waits for it.
 pub(super) fn session() -> String {
-    let most = DATABASE_STATEMENT_MS_MAX;
-    format!("SET statement_timeout = {most}; SET idle_in_transaction_session_timeout = {most}")
+    let timeout_ms = DATABASE_STATEMENT_MS_MAX;
+    format!(
+        "SET statement_timeout = {timeout_ms}; SET idle_in_transaction_session_timeout = {timeout_ms}"
+    )
 }
 
 /// Returns a query for the time, by the server's clock, until which a transaction that starts now may commit.
@@ -59,7 +61,7 @@ pub(super) fn create(statements: &Statements, mark: &str, commit_by: &str) -> Ze
     ];
     let before = format!(
         "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
-RAISE EXCEPTION 'there is a user of this name already' USING ERRCODE = '{EXISTS}'; END IF;"
+RAISE EXCEPTION 'there is a user of this name already' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
     );
     // An admin that creates users through a function may not be allowed to comment on them.
     let after = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
@@ -71,7 +73,7 @@ EXCEPTION WHEN insufficient_privilege THEN NULL; END;";
         &lock(),
         OPEN,
         &do_block(&variables, &before),
-        &filled(statements),
+        &fill_placeholders(statements),
         &do_block(&variables, after),
         &check_in_time(commit_by),
     ];
@@ -104,7 +106,7 @@ pub(super) fn mark(
 
 /// Returns a query for a page of the users whose marker starts with `mark`, each with the rest of
 /// its marker.
-pub(super) fn marked(mark: &str, after: &str) -> String {
+pub(super) fn marked_users_query(mark: &str, after: &str) -> String {
     let (mark, after) = (escape_literal(mark), escape_literal(after));
     format!(
         "SELECT u.rolname, split_part(split_part(d.description, {mark}, 2), ' ', 1)
@@ -119,7 +121,7 @@ pub(super) fn set_password(statements: &Statements, commit_by: &str) -> Zeroizin
     let parts: [&str; 4] = [
         &lock_for_change(),
         OPEN,
-        &filled(statements),
+        &fill_placeholders(statements),
         &check_in_time(commit_by),
     ];
     Zeroizing::new(parts.concat())
@@ -127,7 +129,7 @@ pub(super) fn set_password(statements: &Statements, commit_by: &str) -> Zeroizin
 
 /// Redacts the password from an error message. The server quotes input that it cannot parse, which
 /// may include the password.
-pub(super) fn without_password(problem: String, statements: Option<&Statements>) -> String {
+pub(super) fn redact_password(problem: String, statements: Option<&Statements>) -> String {
     let password = statements.and_then(|statements| statements.password.as_ref());
     let Some(password) = password else {
         return problem;
@@ -142,7 +144,7 @@ pub(super) fn without_password(problem: String, statements: Option<&Statements>)
         }
     }
     let problem = problem.replace(password.expose(), "***");
-    match problem.split_once(KEPT_PASSWORD) {
+    match problem.split_once(SCRAM_PREFIX) {
         Some((before, _)) => format!("{before}***"),
         None => problem,
     }
@@ -150,7 +152,7 @@ pub(super) fn without_password(problem: String, statements: Option<&Statements>)
 
 /// Returns the transaction that changes an existing user.
 pub(super) fn change(statements: &Statements) -> Zeroizing<String> {
-    Zeroizing::new([lock_for_change().as_str(), &filled(statements)].concat())
+    Zeroizing::new([lock_for_change().as_str(), &fill_placeholders(statements)].concat())
 }
 
 /// Takes the advisory lock for a change to an existing user. That user may have locked its own row, and must not keep
@@ -169,7 +171,7 @@ pub(super) fn with_name(statement: &str, name: &str) -> String {
         .replace("{{username}}", name)
 }
 
-fn filled(statements: &Statements) -> Zeroizing<String> {
+fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::new());
     let password = statements.password.as_ref();
     let password = password.map(|password| match statements.is_plain {
@@ -179,17 +181,17 @@ fn filled(statements: &Statements) -> Zeroizing<String> {
     });
     let mut expires = false;
     for statement in &statements.texts {
-        let mut one = Zeroizing::new(with_name(statement, &statements.name));
+        let mut rendered = Zeroizing::new(with_name(statement, &statements.name));
         if let Some(password) = &password {
-            *one = one.replace("{{password}}", password);
+            *rendered = rendered.replace("{{password}}", password);
         }
-        if one.contains(EXPIRATION)
+        if rendered.contains(EXPIRATION)
             && let Some(ttl) = statements.ttl
         {
             expires = true;
-            *one = one.replace(EXPIRATION, &end_by_our_clock(ttl));
+            *rendered = rendered.replace(EXPIRATION, &expiry_by_local_clock(ttl));
         }
-        text.push_str(&one);
+        text.push_str(&rendered);
         // The line break ends a trailing comment.
         text.push_str("\n;\n");
     }
@@ -213,11 +215,11 @@ fn seconds(ttl: Ttl) -> u64 {
     ttl.as_seconds().saturating_add(EXPIRATION_MARGIN_SECONDS)
 }
 
-fn end_by_our_clock(ttl: Ttl) -> String {
-    let end = SystemTime::now().checked_add(Duration::from_secs(seconds(ttl)));
-    end.map_or_else(
+fn expiry_by_local_clock(ttl: Ttl) -> String {
+    let expiry = SystemTime::now().checked_add(Duration::from_secs(seconds(ttl)));
+    expiry.map_or_else(
         || "infinity".to_owned(),
-        |end| Timestamp::from(end).to_string(),
+        |expiry| Timestamp::from(expiry).to_string(),
     )
 }
 
@@ -238,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_filled_in() {
+    fn placeholders_are_filled_in() {
         let texts = [
             r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}' -- so"#,
             r#"GRANT app TO "{{username}}";"#,
@@ -269,9 +271,9 @@ mod tests {
     }
 
     #[test]
-    fn no_password_is_repeated() {
+    fn passwords_are_redacted_from_errors() {
         let user = statements(&[], false);
-        for (said, told) in [
+        for (message, expected) in [
             (
                 r#"syntax error at or near "canary""#,
                 r#"syntax error at or near "***""#,
@@ -279,17 +281,17 @@ mod tests {
             ("near 'SCRAM-SHA-256$4096:x$y:z'", "near '***"),
             ("permission denied", "permission denied"),
         ] {
-            assert_eq!(without_password(said.to_owned(), Some(&user)), told);
+            assert_eq!(redact_password(message.to_owned(), Some(&user)), expected);
         }
         let plain = statements(&["ALTER ROLE x PASSWORD {{password}}"], true);
-        for (said, told) in [
+        for (message, expected) in [
             (
                 r#"syntax error at or near "can""#,
                 "syntax error at or near ***",
             ),
             ("the password is too short", "the password is too short"),
         ] {
-            assert_eq!(without_password(said.to_owned(), Some(&plain)), told);
+            assert_eq!(redact_password(message.to_owned(), Some(&plain)), expected);
         }
         let text = set_password(
             &statements(&["ALTER ROLE x PASSWORD '{{password}}'"], false),
@@ -300,14 +302,14 @@ mod tests {
     }
 
     #[test]
-    fn a_user_is_made_under_its_name_or_not_at_all() {
+    fn creation_checks_the_user_name_before_and_after() {
         let text = create(&statements(&["CREATE ROLE {{name}}"], false), "", "1");
         let (before, after) = text.split_once("CREATE ROLE v-a").unwrap();
-        let is_there = "EXISTS (SELECT FROM pg_roles WHERE rolname = username)";
+        let exists = "EXISTS (SELECT FROM pg_roles WHERE rolname = username)";
         assert!(
-            before.contains(&format!("IF {is_there}")) && before.contains(EXISTS),
+            before.contains(&format!("IF {exists}")) && before.contains(USER_EXISTS_CODE),
             "{before}"
         );
-        assert!(after.contains(&format!("IF NOT {is_there}")), "{after}");
+        assert!(after.contains(&format!("IF NOT {exists}")), "{after}");
     }
 }

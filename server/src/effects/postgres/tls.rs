@@ -18,7 +18,7 @@ use tokio::io::AsyncReadExt;
 
 use super::address::{Address, TlsMode};
 use crate::{
-    effects::{http_client::trusting, https::authorities},
+    effects::{http_client::client_config_builder, https::root_store},
     limits::DATABASE_CA_FILE_BYTES_MAX,
 };
 
@@ -28,11 +28,11 @@ pub(super) async fn client_config(
     address: &Address,
 ) -> Result<ClientConfig, String> {
     let ca = match &address.ca_file {
-        Some(path) if server.authorities.is_empty() => read_ca_file(path).await?,
-        _ => server.authorities.clone(),
+        Some(path) if server.ca_certificates.is_empty() => read_ca_file(path).await?,
+        _ => server.ca_certificates.clone(),
     };
-    let roots = authorities(&ca)?;
-    let builder = trusting(roots.clone())?;
+    let roots = root_store(&ca)?;
+    let builder = client_config_builder(roots.clone())?;
     let identity = server.certificate.expose().as_bytes();
     let mut config = if identity.is_empty() {
         builder.with_no_client_auth()
@@ -75,7 +75,7 @@ async fn read_ca_file(path: &Path) -> Result<String, String> {
         let mut pem = String::new();
         let mut limited = file.take(DATABASE_CA_FILE_BYTES_MAX);
         limited.read_to_string(&mut pem).await.ok()?;
-        let has_certificates = !pem.is_empty() && !authorities(&pem).ok()?.is_empty();
+        let has_certificates = !pem.is_empty() && !root_store(&pem).ok()?.is_empty();
         has_certificates.then_some(pem)
     };
     read.await.ok_or_else(|| {

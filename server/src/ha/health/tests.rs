@@ -10,25 +10,25 @@ use tonic_types::StatusExt;
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A probe that returns a preset result and counts its calls.
-struct Told {
-    asked: AtomicUsize,
-    answer: Mutex<Result<(), String>>,
+struct MockProbe {
+    calls: AtomicUsize,
+    result: Mutex<Result<(), String>>,
 }
 
-impl DiskProbe for Told {
+impl DiskProbe for MockProbe {
     fn probe(&self) -> Result<(), String> {
-        self.asked.fetch_add(1, Ordering::SeqCst);
-        self.answer.lock().unwrap().clone()
+        self.calls.fetch_add(1, Ordering::SeqCst);
+        self.result.lock().unwrap().clone()
     }
 }
 
 /// A probe that blocks until it is released.
-struct Hangs(Mutex<Receiver<()>>, AtomicUsize);
+struct HangingProbe(Mutex<Receiver<()>>, AtomicUsize);
 
-impl DiskProbe for Hangs {
+impl DiskProbe for HangingProbe {
     fn probe(&self) -> Result<(), String> {
         self.1.fetch_add(1, Ordering::SeqCst);
         let _ = self.0.lock().unwrap().recv();
@@ -53,10 +53,10 @@ fn setup(probe: Arc<dyn DiskProbe>) -> Setup {
     }
 }
 
-fn told() -> Arc<Told> {
-    Arc::new(Told {
-        asked: AtomicUsize::new(0),
-        answer: Mutex::new(Ok(())),
+fn mock_probe() -> Arc<MockProbe> {
+    Arc::new(MockProbe {
+        calls: AtomicUsize::new(0),
+        result: Mutex::new(Ok(())),
     })
 }
 
@@ -68,8 +68,8 @@ async fn check(health: &HealthService, service: &str) -> Result<ServingStatus, S
 }
 
 #[tokio::test]
-async fn each_service_tells_its_own_thing() {
-    let disk = told();
+async fn each_service_reports_its_own_status() {
+    let disk = mock_probe();
     let Setup {
         health,
         state,
@@ -127,8 +127,8 @@ async fn each_service_tells_its_own_thing() {
 }
 
 #[tokio::test]
-async fn a_failing_disk_is_told_and_checks_do_not_load_it() {
-    let disk = told();
+async fn failing_disk_is_reported_and_probes_are_cached() {
+    let disk = mock_probe();
     let Setup { health, .. } = setup(disk.clone());
     for _ in 0..100 {
         assert_eq!(
@@ -137,49 +137,55 @@ async fn a_failing_disk_is_told_and_checks_do_not_load_it() {
         );
     }
     assert!(
-        disk.asked.load(Ordering::SeqCst) <= 10,
+        disk.calls.load(Ordering::SeqCst) <= 10,
         "probe results must be cached"
     );
-    *disk.answer.lock().unwrap() = Err("input/output error".into());
-    let by = Instant::now() + PATIENCE;
+    *disk.result.lock().unwrap() = Err("input/output error".into());
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while check(&health, SERVICE_LIVE).await.unwrap() != ServingStatus::NotServing {
-        assert!(Instant::now() < by, "disk failure was never reported");
+        assert!(Instant::now() < deadline, "disk failure was never reported");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 #[tokio::test]
-async fn a_hanging_disk_is_told_in_time_and_asked_once() {
-    let (go, wait): (Sender<()>, _) = channel();
-    let disk = Arc::new(Hangs(Mutex::new(wait), AtomicUsize::new(0)));
+async fn hung_disk_is_reported_in_time_and_probed_once() {
+    let (release, wait): (Sender<()>, _) = channel();
+    let disk = Arc::new(HangingProbe(Mutex::new(wait), AtomicUsize::new(0)));
     let Setup { health, .. } = setup(disk.clone());
-    let began = Instant::now();
+    let started = Instant::now();
     let checks = (0..50).map(|_| check(&health, SERVICE_LIVE));
     for result in futures_util::future::join_all(checks).await {
         assert_eq!(result.unwrap(), ServingStatus::NotServing);
     }
-    let took = began.elapsed();
+    let took = started.elapsed();
     assert!(
-        took < Duration::from_millis(DISK_PROBE_MS_MAX) + PATIENCE / 2,
+        took < Duration::from_millis(DISK_PROBE_MS_MAX) + TEST_TIMEOUT / 2,
         "{took:?}"
     );
     // While the probe hangs, later checks fail immediately.
-    let began = Instant::now();
+    let started = Instant::now();
     assert_eq!(
         check(&health, SERVICE_LIVE).await.unwrap(),
         ServingStatus::NotServing
     );
-    assert!(began.elapsed() < Duration::from_millis(DISK_PROBE_MS_MAX));
+    assert!(started.elapsed() < Duration::from_millis(DISK_PROBE_MS_MAX));
     assert_eq!(disk.1.load(Ordering::SeqCst), 1);
-    drop(go);
-    let by = Instant::now() + PATIENCE;
+    drop(release);
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while check(&health, SERVICE_LIVE).await.unwrap() != ServingStatus::Serving {
-        assert!(Instant::now() < by, "disk recovery was never reported");
+        assert!(
+            Instant::now() < deadline,
+            "disk recovery was never reported"
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-async fn watch_of(health: &HealthService, service: &str) -> <HealthService as Health>::WatchStream {
+async fn open_watch(
+    health: &HealthService,
+    service: &str,
+) -> <HealthService as Health>::WatchStream {
     let request = Request::new(HealthCheckRequest {
         service: service.to_owned(),
     });
@@ -187,23 +193,23 @@ async fn watch_of(health: &HealthService, service: &str) -> <HealthService as He
 }
 
 async fn next(stream: &mut <HealthService as Health>::WatchStream) -> Option<ServingStatus> {
-    let next = tokio::time::timeout(PATIENCE, stream.next())
+    let next = tokio::time::timeout(TEST_TIMEOUT, stream.next())
         .await
         .expect("timed out waiting for a health update");
     next.map(|item| item.unwrap().status())
 }
 
 #[tokio::test]
-async fn watches_follow_and_end_on_shutdown() {
-    let disk = told();
+async fn watches_follow_changes_and_close_on_shutdown() {
+    let disk = mock_probe();
     let Setup {
         health,
         state,
         stop,
     } = setup(disk.clone());
-    let mut ready = watch_of(&health, SERVICE_READY).await;
-    let mut live = watch_of(&health, SERVICE_LIVE).await;
-    let mut unknown = watch_of(&health, "nobody").await;
+    let mut ready = open_watch(&health, SERVICE_READY).await;
+    let mut live = open_watch(&health, SERVICE_LIVE).await;
+    let mut unknown = open_watch(&health, "nobody").await;
     assert_eq!(next(&mut ready).await, Some(ServingStatus::NotServing));
     assert_eq!(next(&mut live).await, Some(ServingStatus::Serving));
     assert_eq!(
@@ -215,7 +221,7 @@ async fn watches_follow_and_end_on_shutdown() {
         active: false,
     });
     assert_eq!(next(&mut ready).await, Some(ServingStatus::Serving));
-    *disk.answer.lock().unwrap() = Err("gone".into());
+    *disk.result.lock().unwrap() = Err("gone".into());
     assert_eq!(next(&mut live).await, Some(ServingStatus::NotServing));
     stop.cancel();
     assert_eq!(next(&mut ready).await, Some(ServingStatus::NotServing));
@@ -225,27 +231,27 @@ async fn watches_follow_and_end_on_shutdown() {
 }
 
 #[tokio::test]
-async fn of_too_many_watches_the_oldest_end() {
-    let Setup { health, .. } = setup(told());
-    let share = health.watches.bounds().each;
+async fn oldest_watch_is_evicted_at_the_limit() {
+    let Setup { health, .. } = setup(mock_probe());
+    let share = health.watches.limits().per_client;
     assert!(share < HEALTH_WATCHES_MAX);
     let mut streams = Vec::new();
     for _ in 0..=share {
-        streams.push(watch_of(&health, SERVICE_READY).await);
+        streams.push(open_watch(&health, SERVICE_READY).await);
     }
-    let ends = async { while streams[0].next().await.is_some() {} };
-    timeout(PATIENCE, ends)
+    let closed = async { while streams[0].next().await.is_some() {} };
+    timeout(TEST_TIMEOUT, closed)
         .await
         .expect("the oldest watch must be closed");
     for stream in &mut streams[1..] {
-        assert!(stream.next().await.is_some_and(|told| told.is_ok()));
+        assert!(stream.next().await.is_some_and(|update| update.is_ok()));
         let more = timeout(Duration::from_millis(1), stream.next()).await;
         assert!(more.is_err(), "a newer watch was closed: {more:?}");
     }
     drop(streams);
-    let by = Instant::now() + PATIENCE;
-    while health.watches.taken() > 0 {
-        assert!(Instant::now() < by, "a watch slot was never released");
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while health.watches.in_use() > 0 {
+        assert!(Instant::now() < deadline, "a watch slot was never released");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -11,7 +11,7 @@ use tenure_core::{
     barrier::shamir::Share,
     quota,
     random::push_base62,
-    seal::Quorum,
+    seal::ShareQuorum,
     state::{Tokens, View},
     token,
     types::{Accessor, Secret, TokenId, UnixMillis},
@@ -21,7 +21,9 @@ use tenure_raft::reads::Consistency;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::{Attempts, Given, in_force::LOOK_AGAIN_AFTER, no_attempt, under_way};
+use super::{
+    Attempts, ShareCollector, activation::COMMIT_POLL_INTERVAL, attempt_in_progress, no_attempt,
+};
 use crate::{
     error::Error,
     limits::REKEY_COMMIT_MS_MAX,
@@ -32,9 +34,9 @@ use crate::{
 };
 
 /// A generate-root attempt in progress.
-pub(super) struct Attempt {
-    pub(super) given: Given,
-    cover: Cover,
+pub(super) struct GenerateRootAttempt {
+    pub(super) collector: ShareCollector,
+    protection: TokenProtection,
 }
 
 /// Length of the one-time passwords that the CLI of the first release generates.
@@ -42,12 +44,12 @@ const LEGACY_OTP_CHARS: usize = 32;
 
 /// How the token is protected in the response.
 #[derive(Clone)]
-enum Cover {
+enum TokenProtection {
     Otp(Secret<String>),
     Pgp(Arc<PgpKey>),
 }
 
-impl Cover {
+impl TokenProtection {
     fn fingerprint(&self) -> String {
         match self {
             Self::Otp(_) => String::new(),
@@ -91,7 +93,7 @@ pub struct GenerateRootStatus {
 }
 
 /// The result of submitting a share.
-pub struct Generated {
+pub struct GenerateRootUpdate {
     /// The attempt's status.
     pub status: GenerateRootStatus,
     /// The token, once it is created: XORed with the one-time password in unpadded base64, or as a
@@ -99,7 +101,7 @@ pub struct Generated {
     pub encoded: Option<Secret<String>>,
 }
 
-fn status_of(attempt: Option<&Attempt>, required: u8) -> GenerateRootStatus {
+fn attempt_status(attempt: Option<&GenerateRootAttempt>, required: u8) -> GenerateRootStatus {
     let Some(attempt) = attempt else {
         return GenerateRootStatus {
             required,
@@ -108,35 +110,39 @@ fn status_of(attempt: Option<&Attempt>, required: u8) -> GenerateRootStatus {
     };
     GenerateRootStatus {
         started: true,
-        nonce: attempt.given.nonce.clone(),
-        progress: attempt.given.progress(),
+        nonce: attempt.collector.nonce.clone(),
+        progress: attempt.collector.progress(),
         required,
-        fingerprint: attempt.cover.fingerprint(),
+        fingerprint: attempt.protection.fingerprint(),
     }
 }
 
 /// Validates the caller's one-time password, or generates one if it is empty. A generated password
 /// is also returned as the second value, for the response.
-fn otp_of(given: Secret<String>) -> Result<(Secret<String>, Option<Secret<String>>), Error> {
+fn resolve_otp(
+    otp_input: Secret<String>,
+) -> Result<(Secret<String>, Option<Secret<String>>), Error> {
     let length = TokenId::ISSUED_CHARS;
-    if given.expose().is_empty() {
+    if otp_input.expose().is_empty() {
         let mut text = String::with_capacity(length);
         push_base62(&mut SystemRandom, length, &mut text);
         let otp = Secret::new(text);
         return Ok((otp.clone(), Some(otp)));
     }
-    if ![length, LEGACY_OTP_CHARS].contains(&given.expose().len()) || !given.expose().is_ascii() {
+    if ![length, LEGACY_OTP_CHARS].contains(&otp_input.expose().len())
+        || !otp_input.expose().is_ascii()
+    {
         let message = format!("otp must be {length} ASCII characters, the same length as a token");
         return Err(Error::invalid_argument(message));
     }
-    Ok((given, None))
+    Ok((otp_input, None))
 }
 
 /// XORs a token with a one-time password of the same length.
 fn encode(token: &TokenId, otp: &Secret<String>) -> Secret<String> {
     let pairs = token.expose().bytes().zip(otp.expose().bytes());
-    let mixed: Zeroizing<Vec<u8>> = Zeroizing::new(pairs.map(|(a, b)| a ^ b).collect());
-    Secret::new(STANDARD_NO_PAD.encode(mixed.as_slice()))
+    let xored: Zeroizing<Vec<u8>> = Zeroizing::new(pairs.map(|(a, b)| a ^ b).collect());
+    Secret::new(STANDARD_NO_PAD.encode(xored.as_slice()))
 }
 
 impl Attempts {
@@ -158,27 +164,27 @@ impl Attempts {
             return Err(Error::invalid_argument(message));
         }
         let now = UnixMillis::new(self.state.node.cluster_time_ms());
-        let (cover, made) = match pgp::key_of("pgp_key", pgp_key, now).await? {
-            Some(key) => (Cover::Pgp(Arc::new(key)), None),
+        let (protection, generated) = match pgp::parse_key("pgp_key", pgp_key, now).await? {
+            Some(key) => (TokenProtection::Pgp(Arc::new(key)), None),
             None => {
-                let (otp, made) = otp_of(otp)?;
-                (Cover::Otp(otp), made)
+                let (otp, generated) = resolve_otp(otp)?;
+                (TokenProtection::Otp(otp), generated)
             }
         };
-        let mut held = self.held();
-        if held
+        let mut slots = self.lock_slots();
+        if slots
             .token
             .as_ref()
-            .is_some_and(|attempt| !attempt.given.gives_way_to(requester))
+            .is_some_and(|attempt| !attempt.collector.can_be_replaced_by(requester))
         {
-            return Err(under_way());
+            return Err(attempt_in_progress());
         }
-        let attempt = held.token.insert(Attempt {
-            given: Given::begun_by(requester),
-            cover,
+        let attempt = slots.token.insert(GenerateRootAttempt {
+            collector: ShareCollector::started_by(requester),
+            protection,
         });
         tracing::info!("root token generation started");
-        Ok((status_of(Some(attempt), required), made))
+        Ok((attempt_status(Some(attempt), required), generated))
     }
 
     /// Returns the status of the generate-root attempt.
@@ -190,7 +196,7 @@ impl Attempts {
         requester: &Requester<'_>,
     ) -> Result<GenerateRootStatus, Error> {
         let required = self.shares_needed(requester).await?;
-        let mut status = status_of(self.held().token.as_ref(), required);
+        let mut status = attempt_status(self.lock_slots().token.as_ref(), required);
         if !requester.permitted {
             // The nonce would allow cancelling the attempt.
             status.nonce.clear();
@@ -207,10 +213,10 @@ impl Attempts {
         nonce: &str,
         requester: &Requester<'_>,
     ) -> Result<(), Error> {
-        let mut held = self.held();
-        if let Some(attempt) = &held.token {
-            attempt.given.check_cancel(requester, nonce)?;
-            held.token = None;
+        let mut slots = self.lock_slots();
+        if let Some(attempt) = &slots.token {
+            attempt.collector.check_cancel(requester, nonce)?;
+            slots.token = None;
             tracing::info!("root token generation cancelled");
         }
         Ok(())
@@ -226,79 +232,81 @@ impl Attempts {
         share: Share,
         nonce: &str,
         requester: &Requester<'_>,
-    ) -> Result<Generated, Error> {
-        let in_force = self.shares_in_force(requester).await?;
-        let required = in_force.threshold;
+    ) -> Result<GenerateRootUpdate, Error> {
+        let current = self.current_shares(requester).await?;
+        let required = current.threshold;
         let (mut status, complete) = {
-            let mut held = self.held();
-            let attempt = held.token.as_mut().ok_or_else(no_attempt)?;
-            in_force.check(&share)?;
-            let complete = attempt.given.add(share, nonce, required)?;
-            let cover = attempt.cover.clone();
-            let status = status_of(Some(attempt), required);
-            (status, complete.map(|given| (given, cover)))
+            let mut slots = self.lock_slots();
+            let attempt = slots.token.as_mut().ok_or_else(no_attempt)?;
+            current.check(&share)?;
+            let complete = attempt.collector.add(share, nonce, required)?;
+            let protection = attempt.protection.clone();
+            let status = attempt_status(Some(attempt), required);
+            (status, complete.map(|shares| (shares, protection)))
         };
-        let Some((given, cover)) = complete else {
-            return Ok(Generated {
+        let Some((shares, protection)) = complete else {
+            return Ok(GenerateRootUpdate {
                 status,
                 encoded: None,
             });
         };
-        let (attempts, begun) = (self.clone(), nonce.to_owned());
-        let made = tokio::spawn(async move {
-            let made = attempts.make_root_token(&given, &cover).await;
-            let mut held = attempts.held();
-            if let Some(attempt) = &mut held.token
-                && attempt.given.nonce == begun
+        let (attempts, attempt_nonce) = (self.clone(), nonce.to_owned());
+        let generated = tokio::spawn(async move {
+            let generated = attempts.create_root_token(&shares, &protection).await;
+            let mut slots = attempts.lock_slots();
+            if let Some(attempt) = &mut slots.token
+                && attempt.collector.nonce == attempt_nonce
             {
-                match &made {
-                    Ok(_) => held.token = None,
-                    Err(_) => attempt.given.judged(),
+                match &generated {
+                    Ok(_) => slots.token = None,
+                    Err(_) => attempt.collector.finish_processing(),
                 }
             }
-            made
+            generated
         });
-        let Ok(made) = made.await else {
+        let Ok(generated) = generated.await else {
             // Discard the attempt, which could otherwise neither accept shares nor be cancelled.
-            let mut held = self.held();
-            held.token.take_if(|attempt| attempt.given.nonce == nonce);
+            let mut slots = self.lock_slots();
+            slots
+                .token
+                .take_if(|attempt| attempt.collector.nonce == nonce);
             return Err(Error::internal("root token generation failed unexpectedly"));
         };
         status.progress = required;
-        Ok(Generated {
+        Ok(GenerateRootUpdate {
             status,
-            encoded: Some(made?),
+            encoded: Some(generated?),
         })
     }
 
     /// Creates a root token and returns it encoded. Encoding happens before the commit, so that an
     /// encoding failure cannot leave a token that nobody received.
-    async fn make_root_token(
+    async fn create_root_token(
         &self,
-        given: &[Share],
-        cover: &Cover,
+        shares: &[Share],
+        protection: &TokenProtection,
     ) -> Result<Secret<String>, Error> {
         let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
-        let bounds = self.state.ttl.load_full();
-        let mut made = None;
+        let ttl = self.state.ttl.load_full();
+        let mut generated = None;
         let committed = self.state.commit(deadline, |pinned, view, keys| {
-            Quorum::prove(view, given)?;
-            let context = pinned.context(view, keys, &bounds, &(), None);
+            ShareQuorum::verify(view, shares)?;
+            let context = pinned.context(view, keys, &ttl, &(), None);
             let mut plan =
-                token::create_root(context, Some(cover.issue_token()), &mut SystemRandom)?;
-            quota::settle(view, &mut plan.txn, &mut SystemRandom)?;
-            let encoded = cover.encode(&plan.response.id)?;
-            made = Some((plan.response, encoded));
+                token::create_root(context, Some(protection.issue_token()), &mut SystemRandom)?;
+            quota::apply_tally(view, &mut plan.txn, &mut SystemRandom)?;
+            let encoded = protection.encode(&plan.response.id)?;
+            generated = Some((plan.response, encoded));
             Ok(Some(plan.txn))
         });
         let committed = committed.await;
-        let Some((response, encoded)) = made else {
+        let Some((response, encoded)) = generated else {
             return Err(committed.err().unwrap_or_else(no_attempt));
         };
         match committed {
             Ok(_) => {}
             Err(error) if error.applied != Applied::Maybe => return Err(error),
-            Err(_) if self.is_there(&response.id, deadline).await => {}
+            Err(_) if self.wait_for_token(&response.id, deadline).await => {}
             Err(_) => return Err(in_doubt(&response.info)),
         }
         let accessor = response.info.accessor.as_ref().map(Accessor::as_str);
@@ -311,7 +319,7 @@ impl Attempts {
 
     /// Waits until a token whose commit had an unknown outcome is visible. Returns false at the
     /// deadline.
-    async fn is_there(&self, id: &TokenId, deadline: Instant) -> bool {
+    async fn wait_for_token(&self, id: &TokenId, deadline: Instant) -> bool {
         while Instant::now() < deadline {
             if let Ok((view, _)) = self.state.node.read(Consistency::Quorum, deadline).await
                 && let Some(keys) = self.state.keys.get()
@@ -323,7 +331,7 @@ impl Attempts {
                     return true;
                 }
             }
-            sleep(LOOK_AGAIN_AFTER).await;
+            sleep(COMMIT_POLL_INTERVAL).await;
         }
         false
     }
@@ -331,14 +339,14 @@ impl Attempts {
 
 /// Returns the error for an unknown commit outcome. The token was never returned, so the error
 /// names its accessor.
-fn in_doubt(made: &token::TokenInfo) -> Error {
-    let accessor = made.accessor.as_ref().map_or("", Accessor::as_str);
+fn in_doubt(generated: &token::TokenInfo) -> Error {
+    let accessor = generated.accessor.as_ref().map_or("", Accessor::as_str);
     tracing::error!(
         accessor,
         "a root token may have been created but was not returned; revoke it by its accessor"
     );
     Error {
-        fact: Some(("accessor", accessor.to_owned())),
+        metadata: Some(("accessor", accessor.to_owned())),
         message: format!(
             "the active node was lost: a root token may have been created but was not \
              returned; revoke it by its accessor {accessor}"
@@ -352,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_password_hides_the_token_and_shows_it_again() {
+    fn otp_encoding_round_trips() {
         let token = TokenId::issue(&mut SystemRandom);
         assert_eq!(token.expose().len(), TokenId::ISSUED_CHARS);
         let mut text = String::new();
@@ -366,14 +374,15 @@ mod tests {
 
     #[test]
     fn the_token_is_as_long_as_the_one_time_password_of_either_release() {
-        let cover =
-            |length| otp_of(Secret::new("x".repeat(length))).map(|(otp, _)| Cover::Otp(otp));
+        let protection = |length| {
+            resolve_otp(Secret::new("x".repeat(length))).map(|(otp, _)| TokenProtection::Otp(otp))
+        };
         for length in [TokenId::ISSUED_CHARS, LEGACY_OTP_CHARS] {
-            let token = cover(length).unwrap().issue_token();
+            let token = protection(length).unwrap().issue_token();
             assert_eq!(token.expose().len(), length);
         }
         for length in [27, 29, 33] {
-            assert!(cover(length).is_err());
+            assert!(protection(length).is_err());
         }
     }
 }

@@ -5,8 +5,8 @@
 //! **Invariant:** nothing happens until one attempt has a threshold of the current key shares, and
 //! invalid shares are never counted. No lock is held while reading or committing.
 
+mod activation;
 mod generate_root;
-mod in_force;
 mod rekey;
 mod verification;
 
@@ -19,20 +19,20 @@ use tenure_core::{
     barrier::shamir::Share,
     random,
     state::{SealConfigs, ShareDigestSets, ShareDigests, read_plain},
-    token::Shares,
+    token::ShareKind,
     types::Secret,
 };
 use tonic::Code;
 
 pub use self::{
-    generate_root::{GenerateRootStatus, Generated},
-    rekey::{RekeyPlan, RekeyStatus, Rekeyed},
+    generate_root::{GenerateRootStatus, GenerateRootUpdate},
+    rekey::{RekeyPlan, RekeyStatus, RekeyUpdate},
     verification::VerificationStatus,
 };
-use super::{Provider, ROOT_KEY_BYTES, ShareRate};
+use super::{ROOT_KEY_BYTES, SealProvider, ShareRateLimiter};
 use crate::{
     error::Error,
-    limits::{ATTEMPT_IDLE_MS_MAX, STRANGERS_ATTEMPT_MS_MAX},
+    limits::{ATTEMPT_IDLE_MS_MAX, UNAUTHENTICATED_ATTEMPT_MS_MAX},
     random::SystemRandom,
     requester::Requester,
     state::{State, StateView},
@@ -41,27 +41,27 @@ use crate::{
 /// This node's attempts. Clones share them.
 #[derive(Clone)]
 pub struct Attempts {
-    held: Arc<Mutex<Held>>,
+    slots: Arc<Mutex<AttemptSlots>>,
     state: State,
     /// The auto-unseal provider, if one is configured.
-    provider: Option<Arc<dyn Provider>>,
-    share_rate: Arc<ShareRate>,
+    provider: Option<Arc<dyn SealProvider>>,
+    share_rate: Arc<ShareRateLimiter>,
 }
 
 #[derive(Default)]
-struct Held {
-    root: Option<rekey::Attempt>,
-    recovery: Option<rekey::Attempt>,
-    token: Option<generate_root::Attempt>,
+struct AttemptSlots {
+    root: Option<rekey::RekeyAttempt>,
+    recovery: Option<rekey::RekeyAttempt>,
+    token: Option<generate_root::GenerateRootAttempt>,
     /// The last completed rekey, for a caller that lost its response.
-    made: Option<rekey::Made>,
+    completed: Option<rekey::CompletedRekey>,
 }
 
-impl Held {
-    fn rekey(&mut self, of: Shares) -> &mut Option<rekey::Attempt> {
-        match of {
-            Shares::Root => &mut self.root,
-            Shares::Recovery => &mut self.recovery,
+impl AttemptSlots {
+    fn rekey(&mut self, kind: ShareKind) -> &mut Option<rekey::RekeyAttempt> {
+        match kind {
+            ShareKind::Root => &mut self.root,
+            ShareKind::Recovery => &mut self.recovery,
         }
     }
 }
@@ -70,11 +70,11 @@ impl Attempts {
     /// Creates an empty set of attempts.
     pub fn new(
         state: State,
-        provider: Option<Arc<dyn Provider>>,
-        share_rate: Arc<ShareRate>,
+        provider: Option<Arc<dyn SealProvider>>,
+        share_rate: Arc<ShareRateLimiter>,
     ) -> Self {
         Self {
-            held: Arc::default(),
+            slots: Arc::default(),
             state,
             provider,
             share_rate,
@@ -83,64 +83,66 @@ impl Attempts {
 
     /// Discards all attempts. Called when this node stops being active or is sealed.
     pub fn clear(&self) {
-        *self.held.lock().unwrap_or_else(PoisonError::into_inner) = Held::default();
+        *self.slots.lock().unwrap_or_else(PoisonError::into_inner) = AttemptSlots::default();
     }
 
     /// Locks the attempts, after dropping those that have expired.
-    fn held(&self) -> MutexGuard<'_, Held> {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        held.root.take_if(|attempt| attempt.is_idle());
-        held.recovery.take_if(|attempt| attempt.is_idle());
-        held.token.take_if(|attempt| attempt.given.is_idle());
-        held.made.take_if(|made| made.is_over());
-        held
+    fn lock_slots(&self) -> MutexGuard<'_, AttemptSlots> {
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.root.take_if(|attempt| attempt.is_expired());
+        slots.recovery.take_if(|attempt| attempt.is_expired());
+        slots
+            .token
+            .take_if(|attempt| attempt.collector.is_expired());
+        slots.completed.take_if(|completed| completed.is_expired());
+        slots
     }
 }
 
 /// Collects key shares, one at a time, under a nonce.
-struct Given {
+struct ShareCollector {
     nonce: String,
     shares: Vec<Share>,
     /// Whether the threshold was reached and the shares are being processed.
-    is_judged: bool,
-    touched: Instant,
+    is_processing: bool,
+    last_progress: Instant,
     /// When the attempt started, if it was started without an authorized token.
-    begun_by_stranger: Option<Instant>,
+    unauthenticated_since: Option<Instant>,
 }
 
-impl Default for Given {
+impl Default for ShareCollector {
     fn default() -> Self {
         Self {
             nonce: hex::encode(random::array::<16>(&mut SystemRandom)),
             shares: Vec::new(),
-            is_judged: false,
-            touched: Instant::now(),
-            begun_by_stranger: None,
+            is_processing: false,
+            last_progress: Instant::now(),
+            unauthenticated_since: None,
         }
     }
 }
 
-impl Given {
-    fn begun_by(requester: &Requester<'_>) -> Self {
+impl ShareCollector {
+    fn started_by(requester: &Requester<'_>) -> Self {
         Self {
-            begun_by_stranger: (!requester.permitted).then(Instant::now),
+            unauthenticated_since: (!requester.permitted).then(Instant::now),
             ..Self::default()
         }
     }
 
-    fn is_idle(&self) -> bool {
-        let idle = self.touched.elapsed() >= Duration::from_millis(ATTEMPT_IDLE_MS_MAX);
+    fn is_expired(&self) -> bool {
+        let idle = self.last_progress.elapsed() >= Duration::from_millis(ATTEMPT_IDLE_MS_MAX);
         // An unauthenticated client must not be able to block other attempts indefinitely.
-        let held = self.begun_by_stranger.is_some_and(|begun| {
-            begun.elapsed() >= Duration::from_millis(STRANGERS_ATTEMPT_MS_MAX)
+        let is_overdue = self.unauthenticated_since.is_some_and(|started| {
+            started.elapsed() >= Duration::from_millis(UNAUTHENTICATED_ATTEMPT_MS_MAX)
         });
-        !self.is_judged && (idle || held)
+        !self.is_processing && (idle || is_overdue)
     }
 
     /// Returns whether this requester may replace the attempt. An authorized caller can replace one
     /// that was started without a token.
-    fn gives_way_to(&self, requester: &Requester<'_>) -> bool {
-        requester.permitted && self.begun_by_stranger.is_some() && !self.is_judged
+    fn can_be_replaced_by(&self, requester: &Requester<'_>) -> bool {
+        requester.permitted && self.unauthenticated_since.is_some() && !self.is_processing
     }
 
     fn progress(&self) -> u8 {
@@ -157,8 +159,8 @@ impl Given {
 
     /// Fails while the shares are being verified or committed. The attempt then accepts no shares
     /// and cannot be cancelled.
-    fn check_not_judged(&self) -> Result<(), Error> {
-        if !self.is_judged {
+    fn check_not_processing(&self) -> Result<(), Error> {
+        if !self.is_processing {
             return Ok(());
         }
         let message = "the threshold of key shares was reached, and they are being verified";
@@ -172,30 +174,30 @@ impl Given {
     /// Adds a share. When `needed` is reached, removes and returns all shares for verification.
     fn add(&mut self, share: Share, nonce: &str, needed: u8) -> Result<Option<Vec<Share>>, Error> {
         self.check_nonce(nonce)?;
-        self.check_not_judged()?;
+        self.check_not_processing()?;
         // A duplicate share does not count.
         if !self.shares.contains(&share) {
-            self.touched = Instant::now();
+            self.last_progress = Instant::now();
             self.shares.push(share);
         }
         if self.shares.len() < usize::from(needed) {
             return Ok(None);
         }
-        self.is_judged = true;
+        self.is_processing = true;
         Ok(Some(std::mem::take(&mut self.shares)))
     }
 
     /// Marks processing as finished, so that the attempt can continue.
-    fn judged(&mut self) {
-        self.is_judged = false;
-        self.touched = Instant::now();
+    fn finish_processing(&mut self) {
+        self.is_processing = false;
+        self.last_progress = Instant::now();
     }
 
     /// Checks that the caller may cancel the attempt. That needs an authorized token or the nonce,
     /// which status responses hide from unauthenticated clients.
     fn check_cancel(&self, requester: &Requester<'_>, nonce: &str) -> Result<(), Error> {
         if requester.permitted || nonce == self.nonce {
-            return self.check_not_judged();
+            return self.check_not_processing();
         }
         let message = "cancelling an attempt requires an authorized token or the attempt's nonce";
         Err(Error::new(Code::InvalidArgument, "WRONG_NONCE", message))
@@ -221,24 +223,24 @@ fn no_attempt() -> Error {
     Error::new(Code::FailedPrecondition, "NO_ATTEMPT", message)
 }
 
-fn under_way() -> Error {
+fn attempt_in_progress() -> Error {
     let message = "an attempt is already in progress; complete or cancel it first";
     Error::new(Code::FailedPrecondition, "ATTEMPT_UNDER_WAY", message)
 }
 
 /// What the cluster stores about its current key shares.
-struct InForce {
+struct CurrentShares {
     /// The number of shares required.
     threshold: u8,
     digests: Option<ShareDigests>,
 }
 
-impl InForce {
+impl CurrentShares {
     /// Rejects an invalid share immediately, so that it cannot spoil the attempt.
     fn check(&self, share: &Share) -> Result<(), Error> {
         check_length(share, self.threshold)?;
         match &self.digests {
-            Some(digests) if !digests.has(share) => Err(unknown_share()),
+            Some(digests) if !digests.contains(share) => Err(unknown_share()),
             _ => Ok(()),
         }
     }
@@ -252,10 +254,10 @@ pub(super) fn unknown_share() -> Error {
 }
 
 impl Attempts {
-    async fn shares_in_force(&self, requester: &Requester<'_>) -> Result<InForce, Error> {
+    async fn current_shares(&self, requester: &Requester<'_>) -> Result<CurrentShares, Error> {
         let pinned = self.state.pin(true, requester.deadline).await?;
         let config = read_plain::<SealConfigs>(&pinned.state, &())?;
-        Ok(InForce {
+        Ok(CurrentShares {
             threshold: config.ok_or_else(Error::not_initialized)?.threshold,
             digests: read_plain::<ShareDigestSets>(&pinned.state, &())?,
         })
@@ -263,7 +265,7 @@ impl Attempts {
 
     /// Returns the current threshold.
     async fn shares_needed(&self, requester: &Requester<'_>) -> Result<u8, Error> {
-        Ok(self.shares_in_force(requester).await?.threshold)
+        Ok(self.current_shares(requester).await?.threshold)
     }
 
     /// Returns whether a share is a current one, or a new one that awaits verification.
@@ -272,13 +274,13 @@ impl Attempts {
         let state = self.state.node.view().map(StateView);
         let digests = state.map(|state| read_plain::<ShareDigestSets>(&state, &()));
         if let Ok(Ok(Some(digests))) = digests
-            && digests.has(&share)
+            && digests.contains(&share)
         {
             return true;
         }
-        let held = self.held();
-        let attempts = [&held.root, &held.recovery].into_iter().flatten();
-        let mut proofs = attempts.filter_map(|attempt| attempt.proof.as_ref());
-        proofs.any(|proof| proof.candidate.has_share(&share))
+        let slots = self.lock_slots();
+        let attempts = [&slots.root, &slots.recovery].into_iter().flatten();
+        let mut verifications = attempts.filter_map(|attempt| attempt.verification.as_ref());
+        verifications.any(|verification| verification.candidate.has_share(&share))
     }
 }

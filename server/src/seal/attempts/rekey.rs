@@ -7,15 +7,17 @@ use tenure_core::{
     barrier::shamir::{self, Share},
     seal::has_shares,
     state::View,
-    token::Shares,
+    token::ShareKind,
     types::UnixMillis,
 };
 use tokio::time::Instant;
 
-use super::{Attempts, Given, no_attempt, under_way, verification::PendingVerification};
+use super::{
+    Attempts, ShareCollector, attempt_in_progress, no_attempt, verification::PendingVerification,
+};
 use crate::{
     error::Error,
-    limits::REKEY_ANSWER_KEPT_MS,
+    limits::REKEY_RESPONSE_RETENTION_MS,
     requester::Requester,
     seal::pgp::{self, PgpKey},
 };
@@ -37,7 +39,7 @@ pub struct RekeyPlan {
 
 /// A validated [`RekeyPlan`], with its PGP keys parsed.
 #[derive(Clone)]
-pub(super) struct Plan {
+pub(super) struct ValidatedRekeyPlan {
     /// The number of new shares, or 0 if a provider protects the key.
     pub(super) shares: u8,
     pub(super) threshold: u8,
@@ -47,7 +49,7 @@ pub(super) struct Plan {
 }
 
 impl RekeyPlan {
-    fn of_shares(&self) -> Result<(), Error> {
+    fn validate_for_shares(&self) -> Result<(), Error> {
         shamir::check_split(self.shares, self.threshold)
             .map_err(|error| Error::invalid_argument(error.to_string()))?;
         if self.backup && self.pgp_keys.is_empty() {
@@ -59,9 +61,9 @@ impl RekeyPlan {
 
     /// Validates a rekey of a root key that a provider protects. It has no shares, which some
     /// clients express as 1 of 1.
-    fn of_provider(&self) -> Result<(), Error> {
-        let is_whole = matches!((self.shares, self.threshold), (0, 0) | (1, 1));
-        if is_whole && !self.verify && !self.backup && self.pgp_keys.is_empty() {
+    fn validate_for_provider(&self) -> Result<(), Error> {
+        let is_unsplit = matches!((self.shares, self.threshold), (0, 0) | (1, 1));
+        if is_unsplit && !self.verify && !self.backup && self.pgp_keys.is_empty() {
             return Ok(());
         }
         let message = "this cluster uses auto-unseal, so its root key has no shares: a share count, \
@@ -71,17 +73,17 @@ impl RekeyPlan {
 }
 
 /// A rekey in progress.
-pub(super) struct Attempt {
-    pub(super) plan: Plan,
-    pub(super) given: Given,
-    pub(super) proof: Option<PendingVerification>,
+pub(super) struct RekeyAttempt {
+    pub(super) plan: ValidatedRekeyPlan,
+    pub(super) collector: ShareCollector,
+    pub(super) verification: Option<PendingVerification>,
 }
 
-impl Attempt {
-    pub(super) fn is_idle(&self) -> bool {
-        match &self.proof {
-            Some(proof) => proof.given.is_idle(),
-            None => self.given.is_idle(),
+impl RekeyAttempt {
+    pub(super) fn is_expired(&self) -> bool {
+        match &self.verification {
+            Some(verification) => verification.collector.is_expired(),
+            None => self.collector.is_expired(),
         }
     }
 }
@@ -104,7 +106,7 @@ pub struct RekeyStatus {
     /// Whether the new shares must be verified.
     pub verify: bool,
     /// The verification nonce, once the new shares await verification.
-    pub proof_nonce: String,
+    pub verification_nonce: String,
     /// The fingerprints of the PGP keys that the new shares are encrypted to.
     pub fingerprints: Vec<String>,
     /// Whether a backup of the encrypted shares is stored.
@@ -113,10 +115,10 @@ pub struct RekeyStatus {
 
 impl RekeyStatus {
     /// Hides the nonces from an unauthorized caller, who could use them to cancel the attempt.
-    fn seen_by(mut self, requester: &Requester<'_>) -> Self {
+    fn redacted_for(mut self, requester: &Requester<'_>) -> Self {
         if !requester.permitted {
             self.nonce.clear();
-            self.proof_nonce.clear();
+            self.verification_nonce.clear();
         }
         self
     }
@@ -124,7 +126,7 @@ impl RekeyStatus {
 
 /// The result of submitting a share.
 #[derive(Clone)]
-pub struct Rekeyed {
+pub struct RekeyUpdate {
     /// The rekey's status.
     pub status: RekeyStatus,
     /// The new shares, PGP-encrypted if requested, once they are generated.
@@ -135,38 +137,43 @@ pub struct Rekeyed {
 
 /// A completed rekey. The final request can be repeated, because its response is the only copy of
 /// the new shares.
-pub(super) struct Made {
-    of: Shares,
+pub(super) struct CompletedRekey {
+    kind: ShareKind,
     nonce: String,
     /// The share that reached the threshold. The original caller has it, but a client that only saw
     /// the nonce does not.
-    last: Share,
-    answer: Rekeyed,
-    at: Instant,
+    last_share: Share,
+    response: RekeyUpdate,
+    completed_at: Instant,
 }
 
-impl Made {
-    pub(super) fn new(of: Shares, nonce: &str, last: Share, answer: &Rekeyed) -> Self {
+impl CompletedRekey {
+    pub(super) fn new(
+        kind: ShareKind,
+        nonce: &str,
+        last_share: Share,
+        response: &RekeyUpdate,
+    ) -> Self {
         Self {
-            of,
+            kind,
             nonce: nonce.to_owned(),
-            last,
-            answer: answer.clone(),
-            at: Instant::now(),
+            last_share,
+            response: response.clone(),
+            completed_at: Instant::now(),
         }
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        self.at.elapsed() >= Duration::from_millis(REKEY_ANSWER_KEPT_MS)
+    pub(super) fn is_expired(&self) -> bool {
+        self.completed_at.elapsed() >= Duration::from_millis(REKEY_RESPONSE_RETENTION_MS)
     }
 
-    fn again(&self, of: Shares, share: &Share, nonce: &str) -> Option<Rekeyed> {
-        let is_same = self.of == of && self.nonce == nonce && self.last == *share;
-        is_same.then(|| self.answer.clone())
+    fn replay(&self, kind: ShareKind, share: &Share, nonce: &str) -> Option<RekeyUpdate> {
+        let is_same = self.kind == kind && self.nonce == nonce && self.last_share == *share;
+        is_same.then(|| self.response.clone())
     }
 }
 
-fn status_of(attempt: Option<&Attempt>, required: u8) -> RekeyStatus {
+fn attempt_status(attempt: Option<&RekeyAttempt>, required: u8) -> RekeyStatus {
     let Some(attempt) = attempt else {
         return RekeyStatus {
             required,
@@ -175,16 +182,18 @@ fn status_of(attempt: Option<&Attempt>, required: u8) -> RekeyStatus {
     };
     RekeyStatus {
         started: true,
-        nonce: attempt.given.nonce.clone(),
+        nonce: attempt.collector.nonce.clone(),
         shares: attempt.plan.shares,
         threshold: attempt.plan.threshold,
-        progress: attempt.given.progress(),
+        progress: attempt.collector.progress(),
         required,
         verify: attempt.plan.verify,
-        proof_nonce: attempt
-            .proof
+        verification_nonce: attempt
+            .verification
             .as_ref()
-            .map_or_else(String::new, |proof| proof.given.nonce.clone()),
+            .map_or_else(String::new, |verification| {
+                verification.collector.nonce.clone()
+            }),
         fingerprints: pgp::fingerprints(&attempt.plan.pgp),
         backup: attempt.plan.backup,
     }
@@ -198,62 +207,62 @@ impl Attempts {
     /// or a rekey is in progress.
     pub async fn start_rekey(
         &self,
-        of: Shares,
+        kind: ShareKind,
         plan: RekeyPlan,
         requester: &Requester<'_>,
     ) -> Result<RekeyStatus, Error> {
-        let is_taken = |slot: &Option<Attempt>| {
+        let is_taken = |slot: &Option<RekeyAttempt>| {
             let attempt = slot.as_ref();
-            attempt.is_some_and(|attempt| !attempt.given.gives_way_to(requester))
+            attempt.is_some_and(|attempt| !attempt.collector.can_be_replaced_by(requester))
         };
-        if is_taken(self.held().rekey(of)) {
-            return Err(under_way());
+        if is_taken(self.lock_slots().rekey(kind)) {
+            return Err(attempt_in_progress());
         }
-        let plan = self.rekey_plan(of, plan, requester).await?;
+        let plan = self.rekey_plan(kind, plan, requester).await?;
         let required = self.shares_needed(requester).await?;
-        let mut held = self.held();
-        let slot = held.rekey(of);
+        let mut slots = self.lock_slots();
+        let slot = slots.rekey(kind);
         if is_taken(slot) {
-            return Err(under_way());
+            return Err(attempt_in_progress());
         }
         let (shares, threshold) = (plan.shares, plan.threshold);
-        let attempt = slot.insert(Attempt {
+        let attempt = slot.insert(RekeyAttempt {
             plan,
-            given: Given::begun_by(requester),
-            proof: None,
+            collector: ShareCollector::started_by(requester),
+            verification: None,
         });
-        tracing::info!(?of, shares, threshold, "rekey started");
-        Ok(status_of(Some(attempt), required))
+        tracing::info!(?kind, shares, threshold, "rekey started");
+        Ok(attempt_status(Some(attempt), required))
     }
 
     /// Validates the plan and parses its PGP keys.
     async fn rekey_plan(
         &self,
-        of: Shares,
+        kind: ShareKind,
         plan: RekeyPlan,
         requester: &Requester<'_>,
-    ) -> Result<Plan, Error> {
+    ) -> Result<ValidatedRekeyPlan, Error> {
         let (has_shares, now): (bool, UnixMillis) = {
             let pinned = self.state.pin(true, requester.deadline).await?;
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
-            (has_shares(&view, of)?, pinned.now)
+            (has_shares(&view, kind)?, pinned.now)
         };
         if has_shares {
-            plan.of_shares()?;
+            plan.validate_for_shares()?;
         } else {
-            plan.of_provider()?;
+            plan.validate_for_provider()?;
         }
         pgp::check_count("pgp_keys", &plan.pgp_keys, plan.shares)?;
         for _ in &plan.pgp_keys {
             self.share_rate
                 .spend(requester.remote, requester.permitted)?;
         }
-        Ok(Plan {
+        Ok(ValidatedRekeyPlan {
             shares: if has_shares { plan.shares } else { 0 },
             threshold: if has_shares { plan.threshold } else { 0 },
             verify: plan.verify,
-            pgp: pgp::keys_of("pgp_keys", plan.pgp_keys, plan.shares, now).await?,
+            pgp: pgp::parse_keys("pgp_keys", plan.pgp_keys, plan.shares, now).await?,
             backup: plan.backup,
         })
     }
@@ -264,12 +273,12 @@ impl Attempts {
     /// The state cannot be read.
     pub async fn rekey_status(
         &self,
-        of: Shares,
+        kind: ShareKind,
         requester: &Requester<'_>,
     ) -> Result<RekeyStatus, Error> {
         let required = self.shares_needed(requester).await?;
-        let status = status_of(self.held().rekey(of).as_ref(), required);
-        Ok(status.seen_by(requester))
+        let status = attempt_status(self.lock_slots().rekey(kind).as_ref(), required);
+        Ok(status.redacted_for(requester))
     }
 
     /// Cancels a rekey. Succeeds if there is none.
@@ -278,16 +287,16 @@ impl Attempts {
     /// The caller is not allowed to cancel it.
     pub fn cancel_rekey(
         &self,
-        of: Shares,
+        kind: ShareKind,
         nonce: &str,
         requester: &Requester<'_>,
     ) -> Result<(), Error> {
-        let mut held = self.held();
-        let slot = held.rekey(of);
+        let mut slots = self.lock_slots();
+        let slot = slots.rekey(kind);
         if let Some(attempt) = slot {
-            attempt.given.check_cancel(requester, nonce)?;
+            attempt.collector.check_cancel(requester, nonce)?;
             *slot = None;
-            tracing::info!(?of, "rekey cancelled");
+            tracing::info!(?kind, "rekey cancelled");
         }
         Ok(())
     }
@@ -299,30 +308,32 @@ impl Attempts {
     /// reconstruct the key.
     pub async fn update_rekey(
         &self,
-        of: Shares,
+        kind: ShareKind,
         share: Share,
         nonce: &str,
         requester: &Requester<'_>,
-    ) -> Result<Rekeyed, Error> {
-        let in_force = self.shares_in_force(requester).await?;
-        let required = in_force.threshold;
+    ) -> Result<RekeyUpdate, Error> {
+        let current = self.current_shares(requester).await?;
+        let required = current.threshold;
         let (status, complete) = {
-            let mut held = self.held();
-            let made = held.made.as_ref();
-            if let Some(again) = made.and_then(|made| made.again(of, &share, nonce)) {
-                return Ok(again);
+            let mut slots = self.lock_slots();
+            let completed = slots.completed.as_ref();
+            if let Some(replayed) =
+                completed.and_then(|completed| completed.replay(kind, &share, nonce))
+            {
+                return Ok(replayed);
             }
-            let attempt = held.rekey(of).as_mut().ok_or_else(no_attempt)?;
-            if attempt.proof.is_some() {
-                attempt.given.check_nonce(nonce)?;
-                return Err(under_way());
+            let attempt = slots.rekey(kind).as_mut().ok_or_else(no_attempt)?;
+            if attempt.verification.is_some() {
+                attempt.collector.check_nonce(nonce)?;
+                return Err(attempt_in_progress());
             }
-            in_force.check(&share)?;
-            let complete = attempt.given.add(share, nonce, required)?;
-            (status_of(Some(attempt), required), complete)
+            current.check(&share)?;
+            let complete = attempt.collector.add(share, nonce, required)?;
+            (attempt_status(Some(attempt), required), complete)
         };
-        let Some(given) = complete else {
-            return Ok(Rekeyed {
+        let Some(submitted) = complete else {
+            return Ok(RekeyUpdate {
                 status,
                 shares: None,
                 in_doubt: false,
@@ -335,20 +346,20 @@ impl Attempts {
         // Run in a separate task. If the caller disconnects before the commit is submitted, the
         // rekey is aborted. After that, it runs to completion.
         let caller = Arc::new(());
-        let (attempts, waits) = (self.clone(), Arc::downgrade(&caller));
+        let (attempts, weak_caller) = (self.clone(), Arc::downgrade(&caller));
         let attempt = nonce.to_owned();
-        let judged = tokio::spawn(async move {
-            let done = attempts.complete_rekey(of, &given, &attempt, status, &waits);
-            let done = done.await;
-            if done.is_err() {
-                attempts.rekey_goes_on(of, &attempt);
+        let task = tokio::spawn(async move {
+            let result = attempts.complete_rekey(kind, &submitted, &attempt, status, &weak_caller);
+            let result = result.await;
+            if result.is_err() {
+                attempts.resume_rekey(kind, &attempt);
             }
-            done
+            result
         });
-        let judged = judged.await;
+        let task = task.await;
         drop(caller);
-        judged.unwrap_or_else(|_| {
-            self.rekey_goes_on(of, nonce);
+        task.unwrap_or_else(|_| {
+            self.resume_rekey(kind, nonce);
             Err(Error::internal("the rekey failed unexpectedly"))
         })
     }

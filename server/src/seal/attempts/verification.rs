@@ -3,19 +3,21 @@
 
 use tenure_core::{
     barrier::shamir::Share,
-    seal::{Candidate, Quorum, SealError},
-    token::Shares,
+    seal::{CandidateKey, SealError, ShareQuorum},
+    token::ShareKind,
 };
 use tenure_edge::listen::Applied;
 
-use super::{Attempts, Given, check_length, no_attempt, under_way, unknown_share};
+use super::{
+    Attempts, ShareCollector, attempt_in_progress, check_length, no_attempt, unknown_share,
+};
 use crate::{error::Error, requester::Requester};
 
 /// New shares that await verification.
 pub(super) struct PendingVerification {
-    pub(super) given: Given,
-    pub(super) quorum: Quorum,
-    pub(super) candidate: Candidate,
+    pub(super) collector: ShareCollector,
+    pub(super) quorum: ShareQuorum,
+    pub(super) candidate: CandidateKey,
 }
 
 /// The status of a rekey verification.
@@ -33,26 +35,31 @@ pub struct VerificationStatus {
     pub progress: u8,
 }
 
-fn proof_status_of(proof: Option<&PendingVerification>) -> VerificationStatus {
-    let Some(proof) = proof else {
+fn verification_status(verification: Option<&PendingVerification>) -> VerificationStatus {
+    let Some(verification) = verification else {
         return VerificationStatus::default();
     };
-    let (shares, threshold) = proof.candidate.split();
+    let (shares, threshold) = verification.candidate.shares_and_threshold();
     VerificationStatus {
         started: true,
-        nonce: proof.given.nonce.clone(),
+        nonce: verification.collector.nonce.clone(),
         shares,
         threshold,
-        progress: proof.given.progress(),
+        progress: verification.collector.progress(),
     }
 }
 
 impl Attempts {
     /// Returns the status of a rekey verification.
-    pub fn rekey_verification(&self, of: Shares, requester: &Requester<'_>) -> VerificationStatus {
-        let mut held = self.held();
-        let attempt = held.rekey(of).as_ref();
-        let mut status = proof_status_of(attempt.and_then(|attempt| attempt.proof.as_ref()));
+    pub fn rekey_verification(
+        &self,
+        kind: ShareKind,
+        requester: &Requester<'_>,
+    ) -> VerificationStatus {
+        let mut slots = self.lock_slots();
+        let attempt = slots.rekey(kind).as_ref();
+        let mut status =
+            verification_status(attempt.and_then(|attempt| attempt.verification.as_ref()));
         if !requester.permitted {
             status.nonce.clear();
         }
@@ -63,23 +70,23 @@ impl Attempts {
     ///
     /// # Errors
     /// No shares await verification, or the caller is not allowed to restart it.
-    pub fn reset_rekey_proof(
+    pub fn restart_rekey_verification(
         &self,
-        of: Shares,
+        kind: ShareKind,
         nonce: &str,
         requester: &Requester<'_>,
     ) -> Result<VerificationStatus, Error> {
-        let mut held = self.held();
-        let attempt = held.rekey(of).as_mut().ok_or_else(no_attempt)?;
-        let proof = attempt.proof.as_mut().ok_or_else(no_attempt)?;
-        if attempt.given.nonce != nonce {
-            proof.given.check_cancel(requester, nonce)?;
+        let mut slots = self.lock_slots();
+        let attempt = slots.rekey(kind).as_mut().ok_or_else(no_attempt)?;
+        let verification = attempt.verification.as_mut().ok_or_else(no_attempt)?;
+        if attempt.collector.nonce != nonce {
+            verification.collector.check_cancel(requester, nonce)?;
         }
-        if proof.given.is_judged {
-            return Err(under_way());
+        if verification.collector.is_processing {
+            return Err(attempt_in_progress());
         }
-        proof.given = Given::default();
-        Ok(proof_status_of(Some(proof)))
+        verification.collector = ShareCollector::default();
+        Ok(verification_status(Some(verification)))
     }
 
     /// Submits a new share. The share that reaches the threshold activates the new key, and the
@@ -88,73 +95,78 @@ impl Attempts {
     /// # Errors
     /// No shares await verification, the nonce is wrong, or the shares do not reconstruct the new
     /// key.
-    pub async fn prove_rekey(
+    pub async fn verify_rekey(
         &self,
-        of: Shares,
+        kind: ShareKind,
         share: Share,
         nonce: &str,
     ) -> Result<(VerificationStatus, bool), Error> {
         let (mut status, complete) = {
-            let mut held = self.held();
-            let attempt = held.rekey(of).as_mut().ok_or_else(no_attempt)?;
-            let proof = attempt.proof.as_mut().ok_or_else(no_attempt)?;
-            let (_, threshold) = proof.candidate.split();
+            let mut slots = self.lock_slots();
+            let attempt = slots.rekey(kind).as_mut().ok_or_else(no_attempt)?;
+            let verification = attempt.verification.as_mut().ok_or_else(no_attempt)?;
+            let (_, threshold) = verification.candidate.shares_and_threshold();
             check_length(&share, threshold)?;
-            if !proof.candidate.has_share(&share) {
+            if !verification.candidate.has_share(&share) {
                 return Err(unknown_share());
             }
-            let complete = proof.given.add(share, nonce, threshold)?;
+            let complete = verification.collector.add(share, nonce, threshold)?;
             if let Some(shares) = &complete
-                && !proof.candidate.is_given_by(shares)
+                && !verification.candidate.matches_shares(shares)
             {
-                proof.given.judged();
+                verification.collector.finish_processing();
                 return Err(SealError::WrongShares.into());
             }
-            let status = proof_status_of(Some(proof));
+            let status = verification_status(Some(verification));
             // Take the verified candidate out, so that it is activated only once.
-            let proof = match complete {
-                Some(_) => attempt.proof.take(),
+            let verification = match complete {
+                Some(_) => attempt.verification.take(),
                 None => None,
             };
             // The attempt cannot be cancelled while the key is being activated.
-            attempt.given.is_judged = proof.is_some();
-            let proof = proof.map(|proof| (attempt.given.nonce.clone(), proof));
-            (status, proof)
+            attempt.collector.is_processing = verification.is_some();
+            let verification =
+                verification.map(|verification| (attempt.collector.nonce.clone(), verification));
+            (status, verification)
         };
-        let Some((attempt, proof)) = complete else {
+        let Some((attempt, verification)) = complete else {
             return Ok((status, false));
         };
         let attempts = self.clone();
-        let ended = attempt.clone();
-        let done = tokio::spawn(async move { attempts.end_proof(of, &ended, proof).await });
-        let Ok(done) = done.await else {
+        let attempt_nonce = attempt.clone();
+        let result = tokio::spawn(async move {
+            attempts
+                .finish_verification(kind, &attempt_nonce, verification)
+                .await
+        });
+        let Ok(result) = result.await else {
             // Discard the attempt, which could otherwise neither accept shares nor be cancelled.
-            let mut held = self.held();
-            let slot = held.rekey(of);
-            slot.take_if(|held| held.given.nonce == attempt);
+            let mut slots = self.lock_slots();
+            let slot = slots.rekey(kind);
+            slot.take_if(|slots| slots.collector.nonce == attempt);
             return Err(Error::internal("the rekey failed unexpectedly"));
         };
-        done?;
+        result?;
         status.progress = status.threshold;
         Ok((status, true))
     }
 
     /// Activates the verified key, and removes the attempt that has this nonce.
-    async fn end_proof(
+    async fn finish_verification(
         &self,
-        of: Shares,
+        kind: ShareKind,
         nonce: &str,
-        proof: PendingVerification,
+        verification: PendingVerification,
     ) -> Result<(), Error> {
         // The holders already have their new shares, so commit even if the caller has disconnected.
-        let done = self
-            .put_in_force(of, proof.quorum, &proof.candidate, &|| true)
+        let result = self
+            .activate_key(kind, verification.quorum, &verification.candidate, &|| true)
             .await;
-        let mut held = self.held();
-        let slot = held.rekey(of);
-        match done {
+        let mut slots = self.lock_slots();
+        let slot = slots.rekey(kind);
+        match result {
             Ok(in_doubt) => {
-                slot.take_if(|attempt| attempt.given.nonce == nonce);
+                slot.take_if(|attempt| attempt.collector.nonce == nonce);
                 if in_doubt {
                     return Err(Error::active_node_lost(Applied::Maybe));
                 }
@@ -163,12 +175,15 @@ impl Attempts {
             Err(error) => {
                 // Restore the verification, so that it can be repeated.
                 if let Some(attempt) = slot
-                    && attempt.given.nonce == nonce
+                    && attempt.collector.nonce == nonce
                 {
-                    attempt.given.judged();
-                    let mut given = proof.given;
-                    given.judged();
-                    attempt.proof = Some(PendingVerification { given, ..proof });
+                    attempt.collector.finish_processing();
+                    let mut collector = verification.collector;
+                    collector.finish_processing();
+                    attempt.verification = Some(PendingVerification {
+                        collector,
+                        ..verification
+                    });
                 }
                 Err(error)
             }

@@ -7,46 +7,46 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 use tenure_backends::{
     aws::{AwsEndpoint, AwsKeys},
-    question::HttpsRequest,
+    external_call::HttpsRequest,
 };
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::{PROBE, Provider, ProviderError};
+use super::{PROBE, ProviderError, SealProvider};
 use crate::{
     config::AwsKmsSeal,
     effects::{
-        aws::{keys::KeyFinder, signature},
-        https::{Reach, request},
+        aws::{keys::CredentialChain, signature},
+        https::{EgressPolicy, request},
     },
     limits::SEAL_REQUEST_MS_MAX,
 };
 
 const KIND: &str = "awskms";
 /// The region used if neither the configuration nor the environment sets one, as in Vault.
-const REGION: &str = "us-east-1";
+const DEFAULT_REGION: &str = "us-east-1";
 /// There is nothing to renew, so this interval is arbitrary.
-const KEEP_EVERY: Duration = Duration::from_secs(3600);
+const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
 /// The request buffer's initial capacity. Reallocating it would leave a copy of the root key in
 /// memory.
-const QUESTION_BYTES: usize = 4 * 1_024;
+const REQUEST_CAPACITY: usize = 4 * 1_024;
 
 /// The AWS KMS provider.
 pub struct AwsKms {
     config: AwsKmsSeal,
-    finder: KeyFinder,
+    credential_chain: CredentialChain,
 }
 
 #[derive(Serialize, Zeroize, ZeroizeOnDrop)]
 #[serde(rename_all = "PascalCase")]
-struct Encrypt {
+struct EncryptRequest {
     key_id: String,
     plaintext: String,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Encrypted {
+struct EncryptResponse {
     /// The key's ARN. An alias used in the request may later point to another key.
     key_id: String,
     ciphertext_blob: String,
@@ -54,20 +54,20 @@ struct Encrypted {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Decrypt<'a> {
+struct DecryptRequest<'a> {
     key_id: &'a str,
     ciphertext_blob: String,
 }
 
 #[derive(Deserialize, Zeroize, ZeroizeOnDrop)]
 #[serde(rename_all = "PascalCase")]
-struct Decrypted {
+struct DecryptResponse {
     plaintext: String,
 }
 
 /// The body of a KMS error response.
 #[derive(Default, Deserialize)]
-struct Refused {
+struct KmsError {
     #[serde(rename = "__type", default)]
     code: String,
     #[serde(alias = "Message", default)]
@@ -78,7 +78,7 @@ fn failed(problem: impl std::fmt::Display) -> ProviderError {
     ProviderError::new(KIND, problem)
 }
 
-fn url_of_environment() -> Option<String> {
+fn endpoint_from_env() -> Option<String> {
     std::env::var("AWS_KMS_ENDPOINT").ok()
 }
 
@@ -86,7 +86,7 @@ impl AwsKms {
     /// Creates the provider from its configuration.
     pub fn new(config: AwsKmsSeal) -> Self {
         let is_plain = |url: &String| url.starts_with("http://");
-        if config.endpoint.is_none() && url_of_environment().is_some_and(|url| is_plain(&url)) {
+        if config.endpoint.is_none() && endpoint_from_env().is_some_and(|url| is_plain(&url)) {
             tracing::warn!(
                 "AWS_KMS_ENDPOINT does not use TLS, so the root key crosses the network in \
                  plain text"
@@ -94,45 +94,45 @@ impl AwsKms {
         }
         Self {
             config,
-            finder: KeyFinder::default(),
+            credential_chain: CredentialChain::default(),
         }
     }
 
-    async fn encrypt(&self, plaintext: &[u8]) -> Result<Encrypted, ProviderError> {
-        let question = Encrypt {
+    async fn encrypt(&self, plaintext: &[u8]) -> Result<EncryptResponse, ProviderError> {
+        let input = EncryptRequest {
             key_id: self.config.key_id.clone(),
             plaintext: STANDARD.encode(plaintext),
         };
-        self.ask("Encrypt", &question).await
+        self.call("Encrypt", &input).await
     }
 
     async fn keys(&self) -> Result<AwsKeys, String> {
         match self.config.configured_keys()? {
             Some(keys) => Ok(keys),
-            None => self.finder.find().await,
+            None => self.credential_chain.find().await,
         }
     }
 
     async fn endpoint(&self) -> AwsEndpoint {
         let region = match &self.config.region {
             Some(region) => Some(region.clone()),
-            None => self.finder.region().await,
+            None => self.credential_chain.region().await,
         };
         let url = self.config.endpoint.clone();
-        let url = url.or_else(url_of_environment);
+        let url = url.or_else(endpoint_from_env);
         AwsEndpoint::kms(
-            region.as_deref().unwrap_or(REGION),
+            region.as_deref().unwrap_or(DEFAULT_REGION),
             &url.unwrap_or_default(),
         )
     }
 
-    async fn ask<Q: Serialize, A: for<'a> Deserialize<'a>>(
+    async fn call<Q: Serialize, A: for<'a> Deserialize<'a>>(
         &self,
         action: &str,
-        question: &Q,
+        input: &Q,
     ) -> Result<A, ProviderError> {
-        let mut body = Zeroizing::new(Vec::with_capacity(QUESTION_BYTES));
-        serde_json::to_writer(&mut *body, question).map_err(failed)?;
+        let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
+        serde_json::to_writer(&mut *body, input).map_err(failed)?;
         let (keys, endpoint) = (self.keys().await.map_err(failed)?, self.endpoint().await);
         let text = |text: &str| Zeroizing::new(text.to_owned());
         let mut headers = vec![
@@ -147,18 +147,18 @@ impl AwsKms {
         ];
         let signed = signature(&keys, ("kms", &endpoint), &headers, &body);
         headers.extend(signed.map_err(failed)?);
-        let asked = HttpsRequest {
+        let https_request = HttpsRequest {
             method: "POST",
             url: endpoint.url,
             headers,
             body,
-            authorities: String::new(),
+            ca_certs: String::new(),
         };
-        let wait = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-        let answer = request(&asked, Reach::CONFIGURED, wait).await;
-        let (status, body) = answer.map_err(|unanswered| failed(unanswered.problem))?;
+        let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
+        let response = request(&https_request, EgressPolicy::ALLOW_HTTP, timeout).await;
+        let (status, body) = response.map_err(|error| failed(error.problem))?;
         if status != 200 {
-            let Refused { code, message } = serde_json::from_slice(&body).unwrap_or_default();
+            let KmsError { code, message } = serde_json::from_slice(&body).unwrap_or_default();
             return Err(failed(format!(
                 "AWS KMS responded {status}: {code} {message}"
             )));
@@ -169,28 +169,28 @@ impl AwsKms {
 }
 
 #[tonic::async_trait]
-impl Provider for AwsKms {
+impl SealProvider for AwsKms {
     fn kind(&self) -> &'static str {
         KIND
     }
 
-    async fn seal(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
-        let answer = self.encrypt(root.expose()).await?;
-        let sealed = STANDARD.decode(answer.ciphertext_blob);
+    async fn encrypt_key(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
+        let response = self.encrypt(root.expose()).await?;
+        let sealed = STANDARD.decode(response.ciphertext_blob);
         Ok(StoredRootKey {
             provider: KIND.to_owned(),
-            key_id: answer.key_id,
+            key_id: response.key_id,
             sealed: sealed.map_err(|_| failed("the ciphertext is not base64"))?,
         })
     }
 
-    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
-        let question = Decrypt {
+    async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
+        let input = DecryptRequest {
             key_id: &stored.key_id,
             ciphertext_blob: STANDARD.encode(&stored.sealed),
         };
-        let answer: Decrypted = self.ask("Decrypt", &question).await?;
-        let bytes = STANDARD.decode(&answer.plaintext).map(Zeroizing::new);
+        let response: DecryptResponse = self.call("Decrypt", &input).await?;
+        let bytes = STANDARD.decode(&response.plaintext).map(Zeroizing::new);
         let bytes = bytes.map_err(|_| failed("the plaintext is not base64"))?;
         RootKey::from_slice(&bytes).ok_or_else(|| failed("the plaintext is not a root key"))
     }
@@ -200,8 +200,8 @@ impl Provider for AwsKms {
         Ok(self.encrypt(PROBE).await?.key_id != stored.key_id)
     }
 
-    async fn keep(&self) -> Result<Duration, ProviderError> {
-        Ok(KEEP_EVERY)
+    async fn renew(&self) -> Result<Duration, ProviderError> {
+        Ok(RENEW_INTERVAL)
     }
 }
 
@@ -210,17 +210,17 @@ mod tests {
     use tenure_core::types::Secret;
 
     use super::*;
-    use crate::{config::KeySource, effects::aws::tests::service};
+    use crate::{config::KeySource, effects::aws::tests::mock_server};
 
     /// Catches storing the alias instead of the key's ARN.
     #[tokio::test]
-    async fn an_alias_may_move_to_another_key() {
-        let of_first = |request: &str| match request.contains("trentservice.encrypt") {
+    async fn root_key_still_decrypts_after_alias_moves() {
+        let first_key = |request: &str| match request.contains("trentservice.encrypt") {
             true => r#"{"KeyId":"arn:first","CiphertextBlob":"c2VhbGVk"}"#,
             false => r#"{"__type":"unexpected"}"#,
         };
         // Only the key that encrypted it can decrypt it. The plaintext is 32 bytes of 7.
-        let of_second = |request: &str| match request {
+        let second_key = |request: &str| match request {
             request if request.contains("trentservice.encrypt") => {
                 r#"{"KeyId":"arn:second","CiphertextBlob":"bmV3"}"#
             }
@@ -242,13 +242,13 @@ mod tests {
             })
         };
         let root = RootKey::from_slice(&[7; 32]).unwrap();
-        let before = provider(service(of_first).await.0);
-        let stored = before.seal(&root).await.unwrap();
+        let before = provider(mock_server(first_key).await.0);
+        let stored = before.encrypt_key(&root).await.unwrap();
         assert_eq!(stored.key_id, "arn:first");
-        let after = provider(service(of_second).await.0);
-        let opened = after.open(&stored).await.unwrap();
-        assert!(opened == root && after.is_outdated(&stored).await.unwrap());
-        let stored = after.seal(&root).await.unwrap();
+        let after = provider(mock_server(second_key).await.0);
+        let decrypted = after.decrypt_key(&stored).await.unwrap();
+        assert!(decrypted == root && after.is_outdated(&stored).await.unwrap());
+        let stored = after.encrypt_key(&root).await.unwrap();
         assert!(!after.is_outdated(&stored).await.unwrap());
     }
 }

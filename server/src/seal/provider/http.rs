@@ -13,8 +13,8 @@ use zeroize::Zeroizing;
 
 use crate::{
     config::TransitSeal,
-    effects::http_client::{self, Target, exchange, system_authorities, trusting},
-    limits::{SEAL_ANSWER_BYTES_MAX, SEAL_REQUEST_MS_MAX},
+    effects::http_client::{self, HttpTarget, client_config_builder, exchange, system_roots},
+    limits::{SEAL_REQUEST_MS_MAX, SEAL_RESPONSE_BYTES_MAX},
 };
 
 /// Why a request failed. It never quotes what was sent.
@@ -25,7 +25,7 @@ pub enum HttpError {
     Exchange(#[from] http_client::HttpError),
     /// The server's host name could not be resolved.
     #[error("failed to resolve {0}: {1}")]
-    Name(String, std::io::Error),
+    Resolve(String, std::io::Error),
     /// TLS could not be set up.
     #[error("TLS: {0}")]
     Tls(String),
@@ -58,36 +58,39 @@ fn errors_in(body: &[u8], secrets: [&str; 2]) -> String {
 /// Sends `body` to `/v1/<path>` and returns the body of a successful response. `secret` is a part
 /// of `body` that must not appear in an error.
 pub async fn send(
-    to: &TransitSeal,
+    config: &TransitSeal,
     method: Method,
     path: &str,
     body: Zeroizing<Vec<u8>>,
     secret: &str,
 ) -> Result<Zeroizing<Vec<u8>>, HttpError> {
-    let at = to.address.host_port();
-    let name = format!("{}:{}", at.host(), at.port());
-    let host = at.host().trim_start_matches('[').trim_end_matches(']');
-    let token = to.token.text().map_err(HttpError::Token)?;
-    let request = request(to, method, path, &name, token.expose(), body)?;
-    let tls = match to.address.is_tls() {
+    let host_port = config.address.host_port();
+    let name = format!("{}:{}", host_port.host(), host_port.port());
+    let host = host_port
+        .host()
+        .trim_start_matches('[')
+        .trim_end_matches(']');
+    let token = config.token.text().map_err(HttpError::Token)?;
+    let request = request(config, method, path, &name, token.expose(), body)?;
+    let tls = match config.address.is_tls() {
         false => None,
         true => {
-            let server = to.tls_server_name.as_deref().unwrap_or(host).to_owned();
+            let server = config.tls_server_name.as_deref().unwrap_or(host).to_owned();
             let server = ServerName::try_from(server);
             let server = server.map_err(|error| HttpError::Tls(error.to_string()))?;
-            Some((tls(to).map_err(HttpError::Tls)?, server))
+            Some((tls(config).map_err(HttpError::Tls)?, server))
         }
     };
-    let found = lookup_host((host, at.port())).await;
-    let target = Target {
+    let found = lookup_host((host, host_port.port())).await;
+    let target = HttpTarget {
         addresses: found
-            .map_err(|error| HttpError::Name(name.clone(), error))?
+            .map_err(|error| HttpError::Resolve(name.clone(), error))?
             .collect(),
         name,
         tls,
     };
-    let wait = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-    let (status, body) = exchange(target, request, SEAL_ANSWER_BYTES_MAX, wait).await?;
+    let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
+    let (status, body) = exchange(target, request, SEAL_RESPONSE_BYTES_MAX, timeout).await?;
     match status.is_success() {
         true => Ok(body),
         false => Err(HttpError::Status(
@@ -98,7 +101,7 @@ pub async fn send(
 }
 
 fn request(
-    to: &TransitSeal,
+    config: &TransitSeal,
     method: Method,
     path: &str,
     host: &str,
@@ -116,12 +119,12 @@ fn request(
         .header(header::CONTENT_TYPE, "application/json")
         .header("x-vault-request", "true")
         .header("x-vault-token", token);
-    if let Some(namespace) = &to.namespace {
+    if let Some(namespace) = &config.namespace {
         request = request.header("x-vault-namespace", namespace);
     }
     request
         .body(Full::new(Bytes::from_owner(body)))
-        .map_err(|_| http_client::HttpError::Broken.into())
+        .map_err(|_| http_client::HttpError::Interrupted.into())
 }
 
 fn tls(to: &TransitSeal) -> Result<ClientConfig, String> {
@@ -134,9 +137,10 @@ fn tls(to: &TransitSeal) -> Result<ClientConfig, String> {
             }
             roots
         }
-        None => system_authorities(),
+        None => system_roots(),
     };
-    let config = trusting(roots).map_err(|problem| format!("{problem}: set tls_ca_cert"))?;
+    let config =
+        client_config_builder(roots).map_err(|problem| format!("{problem}: set tls_ca_cert"))?;
     match &to.tls_client {
         None => Ok(config.with_no_client_auth()),
         Some((certificate, key)) => {

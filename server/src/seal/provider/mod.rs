@@ -45,7 +45,7 @@ impl ProviderError {
 
 /// Encrypts and decrypts the root key.
 #[tonic::async_trait]
-pub trait Provider: Send + Sync {
+pub trait SealProvider: Send + Sync {
     /// Returns the provider's type, as named in the configuration and the seal status.
     fn kind(&self) -> &'static str;
 
@@ -53,13 +53,13 @@ pub trait Provider: Send + Sync {
     ///
     /// # Errors
     /// The provider is unreachable or rejects the request.
-    async fn seal(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError>;
+    async fn encrypt_key(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError>;
 
     /// Decrypts a stored root key.
     ///
     /// # Errors
     /// The provider is unreachable, rejects the request, or did not encrypt this key.
-    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError>;
+    async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError>;
 
     /// Returns whether the provider now encrypts with a newer key than the one that wrapped
     /// `stored`. This works even if the old key can no longer decrypt.
@@ -68,7 +68,7 @@ pub trait Provider: Send + Sync {
     /// The provider is unreachable or rejects the request.
     async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError>;
 
-    /// Returns the interval between calls to [`Provider::is_outdated`].
+    /// Returns the interval between calls to [`SealProvider::is_outdated`].
     fn check_interval(&self) -> Duration {
         Duration::from_millis(SEAL_KEY_CHECK_MS)
     }
@@ -77,11 +77,11 @@ pub trait Provider: Send + Sync {
     ///
     /// # Errors
     /// The provider is unreachable or rejects the request.
-    async fn keep(&self) -> Result<Duration, ProviderError>;
+    async fn renew(&self) -> Result<Duration, ProviderError>;
 }
 
 /// Creates the provider for a `seal` stanza.
-pub fn provider_of(stanza: &SealStanza) -> Arc<dyn Provider> {
+pub fn provider_from_config(stanza: &SealStanza) -> Arc<dyn SealProvider> {
     match stanza {
         SealStanza::Static(config) => Arc::new(StaticKey(config.clone())),
         SealStanza::Transit(config) => Arc::new(Transit::new(config.clone())),

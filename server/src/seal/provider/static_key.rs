@@ -9,7 +9,7 @@ use tenure_core::{
     state::StoredRootKey,
 };
 
-use super::{Provider, ProviderError};
+use super::{ProviderError, SealProvider};
 use crate::{
     config::{KeySource, StaticSeal},
     random::SystemRandom,
@@ -17,7 +17,7 @@ use crate::{
 
 const KIND: &str = "static";
 /// There is nothing to renew, so this interval is arbitrary.
-const KEEP_EVERY: Duration = Duration::from_secs(3600);
+const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The static key provider.
 pub struct StaticKey(pub StaticSeal);
@@ -27,12 +27,12 @@ fn failed(problem: impl std::fmt::Display) -> ProviderError {
 }
 
 #[tonic::async_trait]
-impl Provider for StaticKey {
+impl SealProvider for StaticKey {
     fn kind(&self) -> &'static str {
         KIND
     }
 
-    async fn seal(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
+    async fn encrypt_key(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
         let key = self.0.current_key.key().map_err(failed)?;
         Ok(StoredRootKey {
             provider: KIND.to_owned(),
@@ -41,8 +41,8 @@ impl Provider for StaticKey {
         })
     }
 
-    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
-        let key = self.source_of(&stored.key_id)?.key().map_err(failed)?;
+    async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
+        let key = self.key_source(&stored.key_id)?.key().map_err(failed)?;
         open_stored(&key, &stored.sealed).map_err(|_| {
             failed(format!(
                 "failed to decrypt the root key: key {:?} is not the one that encrypted it",
@@ -53,17 +53,17 @@ impl Provider for StaticKey {
 
     async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
         // An unknown key ID is an error: a node with a newer configuration may have written it.
-        self.source_of(&stored.key_id)?;
+        self.key_source(&stored.key_id)?;
         Ok(stored.key_id != self.0.current_key_id)
     }
 
-    async fn keep(&self) -> Result<Duration, ProviderError> {
-        Ok(KEEP_EVERY)
+    async fn renew(&self) -> Result<Duration, ProviderError> {
+        Ok(RENEW_INTERVAL)
     }
 }
 
 impl StaticKey {
-    fn source_of(&self, key_id: &str) -> Result<&KeySource, ProviderError> {
+    fn key_source(&self, key_id: &str) -> Result<&KeySource, ProviderError> {
         if self.0.current_key_id == key_id {
             return Ok(&self.0.current_key);
         }

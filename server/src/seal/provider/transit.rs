@@ -15,7 +15,7 @@ use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use super::{
-    PROBE, Provider, ProviderError,
+    PROBE, ProviderError, SealProvider,
     http::{self, HttpError},
 };
 use crate::{config::TransitSeal, limits::SEAL_TRANSIT_KEY_CHECK_MS};
@@ -28,7 +28,7 @@ const RENEW_AFTER_MAX: Duration = Duration::from_secs(3600);
 const REREAD_TOKEN_AFTER: Duration = Duration::from_secs(5);
 /// The request buffer's initial capacity. Reallocating it would leave a copy of the root key in
 /// memory.
-const QUESTION_BYTES: usize = 4 * 1_024;
+const REQUEST_CAPACITY: usize = 4 * 1_024;
 
 /// The transit provider.
 pub struct Transit {
@@ -39,12 +39,12 @@ pub struct Transit {
 }
 
 #[derive(Serialize, Zeroize, ZeroizeOnDrop)]
-struct Encrypt {
+struct EncryptRequest {
     plaintext: String,
 }
 
 #[derive(Deserialize)]
-struct Encrypted {
+struct EncryptResponse {
     data: Ciphertext,
 }
 
@@ -54,7 +54,7 @@ struct Ciphertext {
 }
 
 #[derive(Deserialize)]
-struct Decrypted {
+struct DecryptResponse {
     data: Plaintext,
 }
 
@@ -64,7 +64,7 @@ struct Plaintext {
 }
 
 #[derive(Deserialize)]
-struct Renewed {
+struct RenewResponse {
     auth: Auth,
 }
 
@@ -74,7 +74,7 @@ struct Auth {
 }
 
 #[derive(Deserialize)]
-struct Lookup {
+struct LookupResponse {
     data: TokenInfo,
 }
 
@@ -123,17 +123,17 @@ impl Transit {
     ) -> Result<T, ProviderError> {
         let (mount, key) = (&self.config.mount_path, &self.config.key_name);
         let path = format!("{mount}/{operation}/{key}");
-        let mut body = Zeroizing::new(Vec::with_capacity(QUESTION_BYTES));
+        let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
         serde_json::to_writer(&mut *body, request).map_err(failed)?;
         let response = http::send(&self.config, Method::POST, &path, body, secret).await;
         parse(&response.map_err(|error| failed(format!("{path}: {error}")))?)
     }
 
     async fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, ProviderError> {
-        let request = Encrypt {
+        let request = EncryptRequest {
             plaintext: STANDARD.encode(plaintext),
         };
-        let response: Encrypted = self.call("encrypt", &request, &request.plaintext).await?;
+        let response: EncryptResponse = self.call("encrypt", &request, &request.plaintext).await?;
         Ok(response.data.ciphertext.into_bytes())
     }
 
@@ -149,10 +149,10 @@ impl Transit {
     }
 
     /// Renews the token and returns its new TTL, or `None` if the token is not renewable.
-    async fn renew(&self) -> Result<Option<Duration>, ProviderError> {
+    async fn renew_token(&self) -> Result<Option<Duration>, ProviderError> {
         let error = match self.call_token(Method::POST, "renew-self").await {
             Ok(response) => {
-                let seconds = parse::<Renewed>(&response)?.auth.lease_duration;
+                let seconds = parse::<RenewResponse>(&response)?.auth.lease_duration;
                 return Ok(Some(Duration::from_secs(seconds)));
             }
             Err(error) => error,
@@ -160,7 +160,7 @@ impl Transit {
         // Servers also report transient failures as 400, so look the token up to be sure.
         if matches!(error, HttpError::Status(StatusCode::BAD_REQUEST, _))
             && let Ok(response) = self.call_token(Method::GET, "lookup-self").await
-            && !parse::<Lookup>(&response)?.data.renewable
+            && !parse::<LookupResponse>(&response)?.data.renewable
         {
             return Ok(None);
         }
@@ -169,12 +169,12 @@ impl Transit {
 }
 
 #[tonic::async_trait]
-impl Provider for Transit {
+impl SealProvider for Transit {
     fn kind(&self) -> &'static str {
         KIND
     }
 
-    async fn seal(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
+    async fn encrypt_key(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
         let sealed = self.encrypt(root.expose()).await?;
         // Only for the log: the ciphertext itself selects the key version.
         let key_id = key_version(&sealed).map(|version| format!("v{version}"));
@@ -185,10 +185,11 @@ impl Provider for Transit {
         })
     }
 
-    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
+    async fn decrypt_key(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
         let ciphertext = String::from_utf8(stored.sealed.clone())
             .map_err(|_| failed("the stored root key is not a transit ciphertext"))?;
-        let response: Decrypted = self.call("decrypt", &Ciphertext { ciphertext }, "").await?;
+        let response: DecryptResponse =
+            self.call("decrypt", &Ciphertext { ciphertext }, "").await?;
         let bytes = STANDARD
             .decode(&response.data.plaintext)
             .map(Zeroizing::new);
@@ -205,7 +206,7 @@ impl Provider for Transit {
         Duration::from_millis(SEAL_TRANSIT_KEY_CHECK_MS)
     }
 
-    async fn keep(&self) -> Result<Duration, ProviderError> {
+    async fn renew(&self) -> Result<Duration, ProviderError> {
         if self.config.disable_renewal {
             return Ok(RENEW_AFTER_MAX);
         }
@@ -219,7 +220,7 @@ impl Provider for Transit {
         if *not_renewable() == Some(token) {
             return Ok(REREAD_TOKEN_AFTER);
         }
-        match self.renew().await? {
+        match self.renew_token().await? {
             Some(ttl) => Ok((ttl / 2).clamp(RENEW_AFTER_MIN, RENEW_AFTER_MAX)),
             None => {
                 *not_renewable() = Some(token);

@@ -11,7 +11,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use tenure_core::quota::{Rule, Verdict, Window};
+use tenure_core::quota::{RateDecision, RateRule, RateWindow};
 
 use crate::limits::{RATE_CLIENTS_SHARDS, RATE_CLIENTS_SLOTS, RATE_SHARED_WINDOWS};
 
@@ -25,23 +25,23 @@ struct Slot {
     address: [u8; 16],
     /// The ID of the rate limit.
     rule: u64,
-    window: Window,
+    window: RateWindow,
 }
 
 /// A part of the table with its own lock.
 struct Shard {
     slots: Box<[[Slot; WAYS]]>,
     /// The windows shared by clients without a slot, keyed by limit and part of the client's hash.
-    shared: BTreeMap<(u64, usize), Window>,
+    shared: BTreeMap<(u64, usize), RateWindow>,
 }
 
 /// The usage of all clients.
-pub struct Clients {
+pub struct ClientTable {
     shards: Box<[Mutex<Shard>]>,
     hasher: RandomState,
 }
 
-impl Default for Clients {
+impl Default for ClientTable {
     fn default() -> Self {
         let shard = || Shard {
             slots: vec![[Slot::default(); WAYS]; SETS].into_boxed_slice(),
@@ -56,37 +56,37 @@ impl Default for Clients {
     }
 }
 
-impl Clients {
+impl ClientTable {
     /// Counts one request from a client.
-    pub fn take(&self, rule: &Rule, address: [u8; 16], now_ms: u64) -> Verdict {
+    pub fn take(&self, rule: &RateRule, address: [u8; 16], now_ms: u64) -> RateDecision {
         let hash = self.hasher.hash_one((address, rule.id));
-        let part = |hash: u64, of: usize| usize::try_from(hash % of as u64).unwrap_or(0);
-        let shard = &self.shards[part(hash, RATE_CLIENTS_SHARDS)];
+        let index = |hash: u64, count: usize| usize::try_from(hash % count as u64).unwrap_or(0);
+        let shard = &self.shards[index(hash, RATE_CLIENTS_SHARDS)];
         let hash = hash / RATE_CLIENTS_SHARDS as u64;
         let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
         let Shard { slots, shared } = &mut *shard;
-        let set = &mut slots[part(hash, SETS)];
-        let mine = |slot: &Slot| slot.rule == rule.id && slot.address == address;
-        if let Some(slot) = set.iter_mut().find(|slot| mine(slot)) {
-            return slot.window.take(rule, now_ms);
+        let set = &mut slots[index(hash, SETS)];
+        let is_own = |slot: &Slot| slot.rule == rule.id && slot.address == address;
+        if let Some(slot) = set.iter_mut().find(|slot| is_own(slot)) {
+            return slot.window.try_acquire(rule, now_ms);
         }
-        let key = (rule.id, part(hash / SETS as u64, RATE_SHARED_WINDOWS));
-        let before = shared.get(&key).filter(|window| !window.is_over(now_ms));
-        match set.iter_mut().find(|slot| slot.window.is_over(now_ms)) {
+        let key = (rule.id, index(hash / SETS as u64, RATE_SHARED_WINDOWS));
+        let shared_window = shared.get(&key).filter(|window| !window.is_expired(now_ms));
+        match set.iter_mut().find(|slot| slot.window.is_expired(now_ms)) {
             Some(slot) => {
                 *slot = Slot {
                     address,
                     rule: rule.id,
                     // The client may have used the shared window, so it inherits that usage.
-                    window: before.copied().unwrap_or_default(),
+                    window: shared_window.copied().unwrap_or_default(),
                 };
-                slot.window.take(rule, now_ms)
+                slot.window.try_acquire(rule, now_ms)
             }
             None => {
-                if before.is_none() {
-                    shared.retain(|_, window| !window.is_over(now_ms));
+                if shared_window.is_none() {
+                    shared.retain(|_, window| !window.is_expired(now_ms));
                 }
-                shared.entry(key).or_default().take(rule, now_ms)
+                shared.entry(key).or_default().try_acquire(rule, now_ms)
             }
         }
     }
@@ -96,8 +96,8 @@ impl Clients {
 mod tests {
     use super::*;
 
-    fn rule(id: u64, rate: u32, interval_ms: u64) -> Rule {
-        Rule {
+    fn rule(id: u64, rate: u32, interval_ms: u64) -> RateRule {
+        RateRule {
             id,
             rate,
             interval_ms,
@@ -110,21 +110,21 @@ mod tests {
     }
 
     #[test]
-    fn nobody_escapes_however_many_come() {
-        let clients = Clients::default();
+    fn no_client_exceeds_its_limit_when_the_table_overflows() {
+        let clients = ClientTable::default();
         let rule = rule(1, 3, 60_000);
         for n in 0..3 {
             assert_eq!(
                 clients.take(&rule, address(7), n),
-                Verdict::Served(2 - n as u32)
+                RateDecision::Allowed(2 - n as u32)
             );
         }
-        let crowd = 4 * RATE_CLIENTS_SLOTS as u64;
+        let client_count = 4 * RATE_CLIENTS_SLOTS as u64;
         let mut served = 0_u64;
-        for n in 1_000..1_000 + crowd {
+        for n in 1_000..1_000 + client_count {
             served += u64::from(matches!(
                 clients.take(&rule, address(n), 10),
-                Verdict::Served(_)
+                RateDecision::Allowed(_)
             ));
         }
         // Most slots are assigned before the shared windows run out, and the shared allowance is
@@ -134,29 +134,45 @@ mod tests {
         assert!(served <= (RATE_CLIENTS_SLOTS + shared) as u64, "{served}");
         assert!(matches!(
             clients.take(&rule, address(7), 20),
-            Verdict::Refused(_)
+            RateDecision::Rejected(_)
         ));
         // Clients that shared a window get no second allowance.
-        for n in 1_000..1_000 + crowd {
+        for n in 1_000..1_000 + client_count {
             clients.take(&rule, address(n), 30);
             clients.take(&rule, address(n), 30);
         }
-        let again = (1_000..1_000 + crowd)
-            .filter(|n| matches!(clients.take(&rule, address(*n), 40), Verdict::Served(_)));
+        let again = (1_000..1_000 + client_count).filter(|n| {
+            matches!(
+                clients.take(&rule, address(*n), 40),
+                RateDecision::Allowed(_)
+            )
+        });
         assert_eq!(again.count(), 0);
         // All usage resets after the interval.
-        assert_eq!(clients.take(&rule, address(7), 60_001), Verdict::Served(2));
+        assert_eq!(
+            clients.take(&rule, address(7), 60_001),
+            RateDecision::Allowed(2)
+        );
     }
 
     #[test]
-    fn limits_are_counted_apart_and_memory_is_bounded() {
-        let clients = Clients::default();
+    fn limits_are_counted_separately_and_memory_is_bounded() {
+        let clients = ClientTable::default();
         let (one, other) = (rule(1, 1, 1_000), rule(2, 1, 1_000));
-        assert_eq!(clients.take(&one, address(1), 0), Verdict::Served(0));
-        assert_eq!(clients.take(&one, address(1), 1), Verdict::Refused(999));
-        assert_eq!(clients.take(&other, address(1), 1), Verdict::Served(0));
-        assert_eq!(clients.take(&one, address(2), 1), Verdict::Served(0));
-        assert_eq!(clients.take(&one, address(1), 1_000), Verdict::Served(0));
+        assert_eq!(clients.take(&one, address(1), 0), RateDecision::Allowed(0));
+        assert_eq!(
+            clients.take(&one, address(1), 1),
+            RateDecision::Rejected(999)
+        );
+        assert_eq!(
+            clients.take(&other, address(1), 1),
+            RateDecision::Allowed(0)
+        );
+        assert_eq!(clients.take(&one, address(2), 1), RateDecision::Allowed(0));
+        assert_eq!(
+            clients.take(&one, address(1), 1_000),
+            RateDecision::Allowed(0)
+        );
         let slots = RATE_CLIENTS_SLOTS * size_of::<Slot>();
         assert!(slots <= 4 << 20, "{slots}");
         for n in 0..1_000_000 {

@@ -26,7 +26,7 @@ use crate::{
 
 /// The deadlines for a message's calls.
 #[derive(Clone, Copy)]
-struct Ends {
+struct Deadlines {
     tokens: Instant,
     leases: Instant,
 }
@@ -51,16 +51,16 @@ pub(super) async fn renew(
         return Err(Error::invalid_argument(message).into());
     }
     let now = Instant::now();
-    let ends = Ends {
+    let deadlines = Deadlines {
         tokens: now + Duration::from_millis(KEEP_ALIVE_TOKEN_MS_MAX),
         leases: now + Duration::from_millis(KEEP_ALIVE_NAMED_MS_MAX),
     };
     let renewed = tokens
         .into_iter()
-        .map(|token| renew_one(pipeline, caller, ends, token));
+        .map(|token| renew_one(pipeline, caller, deadlines, token));
     // Run them concurrently, so that an auth method that waits for an external system does not
     // delay the others, and so that their commits share log entries.
-    let own = renew_own(pipeline, caller, ends, own);
+    let own = renew_own(pipeline, caller, deadlines, own);
     let (results, tokens) = try_join(own, try_join_all(renewed)).await?;
     Ok(v1::KeepAliveResponse { results, tokens })
 }
@@ -68,7 +68,7 @@ pub(super) async fn renew(
 async fn renew_own(
     pipeline: &Pipeline,
     caller: (&MetadataMap, &Extensions),
-    ends: Ends,
+    deadlines: Deadlines,
     renewals: Vec<v1::LeaseRenewal>,
 ) -> Result<Vec<v1::LeaseRenewed>, Status> {
     if renewals.is_empty() {
@@ -79,18 +79,18 @@ async fn renew_own(
         renewals,
         tokens: Vec::new(),
     };
-    match call(pipeline, caller, ends.leases, renew).await? {
+    match call(pipeline, caller, deadlines.leases, renew).await? {
         Ok(renewed) => Ok(renewed.results),
-        Err(error) => own_refused(error, ids),
+        Err(error) => handle_own_error(error, ids),
     }
 }
 
 /// Handles a failure to renew the stream token's own leases. Only an invalid token or an invalid
 /// message closes the stream. Other errors are reported per lease.
-fn own_refused(error: Status, leases: Vec<String>) -> Result<Vec<v1::LeaseRenewed>, Status> {
+fn handle_own_error(error: Status, leases: Vec<String>) -> Result<Vec<v1::LeaseRenewed>, Status> {
     match error.code() {
         Code::Unauthenticated | Code::InvalidArgument => Err(error),
-        _ => Ok(refused(&error, leases).results),
+        _ => Ok(failed_renewal(&error, leases).results),
     }
 }
 
@@ -102,51 +102,51 @@ fn ids(renewals: &[v1::LeaseRenewal]) -> Vec<String> {
 async fn renew_one(
     pipeline: &Pipeline,
     (metadata, extensions): (&MetadataMap, &Extensions),
-    ends: Ends,
+    deadlines: Deadlines,
     mut renewal: v1::TokenRenewal,
 ) -> Result<v1::TokenRenewed, Status> {
     let token = Zeroizing::new(std::mem::take(&mut renewal.token));
     let ids = ids(&renewal.renewals);
     let Some(metadata) = with_token(metadata, &token) else {
-        return Ok(refused(&Error::invalid_token().into(), ids));
+        return Ok(failed_renewal(&Error::invalid_token().into(), ids));
     };
     let caller = (&metadata, extensions);
-    let mut answer = v1::TokenRenewed::default();
+    let mut response = v1::TokenRenewed::default();
     if !renewal.leases_only {
         let renew = v1::RenewSelfRequest {
             increment: renewal.increment,
         };
-        match call(pipeline, caller, ends.tokens, renew).await? {
+        match call(pipeline, caller, deadlines.tokens, renew).await? {
             Ok(renewed) => {
                 let auth = renewed.auth.unwrap_or_default();
-                (answer.lease_duration, answer.warnings) = (auth.lease_duration, auth.warnings);
+                (response.lease_duration, response.warnings) = (auth.lease_duration, auth.warnings);
             }
             Err(error) => {
-                answer = refused(&error, Vec::new());
-                if answer.reason == "INVALID_TOKEN" {
-                    return Ok(refused(&error, ids));
+                response = failed_renewal(&error, Vec::new());
+                if response.reason == "INVALID_TOKEN" {
+                    return Ok(failed_renewal(&error, ids));
                 }
             }
         }
     }
     if ids.is_empty() {
-        return Ok(answer);
+        return Ok(response);
     }
     let renew = v1::KeepAliveRequest {
         renewals: renewal.renewals,
         tokens: Vec::new(),
     };
-    match call(pipeline, caller, ends.leases, renew).await? {
-        Ok(renewed) => answer.results = renewed.results,
+    match call(pipeline, caller, deadlines.leases, renew).await? {
+        Ok(renewed) => response.results = renewed.results,
         Err(error) => {
-            let refused = refused(&error, ids);
-            match refused.reason == "INVALID_TOKEN" {
-                true => answer = refused,
-                false => answer.results = refused.results,
+            let failed = failed_renewal(&error, ids);
+            match failed.reason == "INVALID_TOKEN" {
+                true => response = failed,
+                false => response.results = failed.results,
             }
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Makes a pipeline call with the given metadata and deadline. The outer error means that this node
@@ -154,7 +154,7 @@ async fn renew_one(
 async fn call<C>(
     pipeline: &Pipeline,
     (metadata, extensions): (&MetadataMap, &Extensions),
-    end: Instant,
+    deadline: Instant,
     call: C,
 ) -> Result<Result<C::Answer, Status>, Status>
 where
@@ -162,12 +162,12 @@ where
 {
     let mut extensions = extensions.clone();
     extensions.insert(RequestId::next());
-    extensions.insert(Deadline(end));
+    extensions.insert(Deadline(deadline));
     let call: Box<dyn AnyCall> = Box::new(call);
     let request = Request::from_parts(metadata.clone(), extensions, call);
     match pipeline.call(request, CallOptions::default()).await {
-        Ok(answer) => Ok(Ok(answer.into_inner().into_message()?)),
-        Err(error) if error.code() == Code::Unavailable && !is_of_another_system(&error) => {
+        Ok(response) => Ok(Ok(response.into_inner().into_message()?)),
+        Err(error) if error.code() == Code::Unavailable && !is_external_system_error(&error) => {
             Err(error)
         }
         Err(error) => Ok(Err(error)),
@@ -176,7 +176,7 @@ where
 
 /// Returns whether the error concerns an external system, which affects only the token or lease
 /// that depends on it.
-fn is_of_another_system(error: &Status) -> bool {
+fn is_external_system_error(error: &Status) -> bool {
     reason(error) == "SYSTEM_UNREACHABLE"
 }
 
@@ -186,16 +186,16 @@ fn reason(error: &Status) -> String {
 }
 
 /// Returns a result that reports an error for a token and each of its leases.
-fn refused(error: &Status, leases: Vec<String>) -> v1::TokenRenewed {
+fn failed_renewal(error: &Status, leases: Vec<String>) -> v1::TokenRenewed {
     let (reason, message) = (reason(error), error.message().to_owned());
-    let refused = |lease_id| v1::LeaseRenewed {
+    let failed_lease = |lease_id| v1::LeaseRenewed {
         lease_id,
         reason: reason.clone(),
         message: message.clone(),
         ..v1::LeaseRenewed::default()
     };
     v1::TokenRenewed {
-        results: leases.into_iter().map(refused).collect(),
+        results: leases.into_iter().map(failed_lease).collect(),
         reason: reason.clone(),
         message: message.clone(),
         ..v1::TokenRenewed::default()
@@ -219,26 +219,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_refused_to_own_leases_is_told_of_them_alone() {
-        let refusal = |code, reason| Status::from(Error::new(code, reason, "refused"));
+    fn own_lease_errors_close_the_stream_only_for_invalid_token_or_message() {
+        let status = |code, reason| Status::from(Error::new(code, reason, "refused"));
         for (code, reason) in [
             (Code::PermissionDenied, "PERMISSION_DENIED"),
             (Code::ResourceExhausted, "RATE_LIMITED"),
             (Code::DeadlineExceeded, "DEADLINE_EXCEEDED"),
         ] {
-            let told = own_refused(refusal(code, reason), vec!["a".into(), "b".into()]);
-            let told = told.unwrap();
-            let told: Vec<_> = (told.iter())
+            let results = handle_own_error(status(code, reason), vec!["a".into(), "b".into()]);
+            let results = results.unwrap();
+            let results: Vec<_> = (results.iter())
                 .map(|lease| (lease.lease_id.as_str(), lease.reason.as_str()))
                 .collect();
-            assert_eq!(told, [("a", reason), ("b", reason)]);
+            assert_eq!(results, [("a", reason), ("b", reason)]);
         }
         for (code, reason) in [
             (Code::Unauthenticated, "INVALID_TOKEN"),
             (Code::InvalidArgument, "INVALID_ARGUMENT"),
         ] {
-            let ended = own_refused(refusal(code, reason), vec!["a".into()]);
-            assert_eq!(ended.unwrap_err().code(), code);
+            let result = handle_own_error(status(code, reason), vec!["a".into()]);
+            assert_eq!(result.unwrap_err().code(), code);
         }
     }
 }

@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 use tenure_client::proto::{MountRequest, WriteRequest};
 use tenure_client::{Client, Secret};
 use tenure_tests::postgres::{self, Postgres};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use crate::stage::{Stage, hint, say};
+use crate::stage::{Stage, abbreviate, detail};
 
 const ADMIN: &str = "CREATE ROLE tenure LOGIN CREATEROLE PASSWORD 'change-me'";
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 /// The demo fails if the user can still log in this long after its token is revoked.
-const REFUSED_WITHIN: Duration = Duration::from_secs(1);
+const REVOCATION_LIMIT: Duration = Duration::from_secs(1);
 
 /// A database and the credentials leased to a service.
-pub struct Lent {
+pub struct LeasedUser {
     database: Postgres,
     token: Secret,
     lease: String,
@@ -26,7 +26,7 @@ pub struct Lent {
     password: String,
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+fn error_string(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
@@ -36,7 +36,7 @@ async fn write(client: &Client, path: &str, data: Value) -> Outcome<()> {
         data: data.to_string().into_bytes(),
         ..WriteRequest::default()
     };
-    client.write(request).await.map(drop).map_err(text)
+    client.write(request).await.map(drop).map_err(error_string)
 }
 
 async fn mount(client: &Client, path: &str, kind: &str) -> Outcome<()> {
@@ -45,29 +45,30 @@ async fn mount(client: &Client, path: &str, kind: &str) -> Outcome<()> {
         r#type: kind.to_owned(),
         ..MountRequest::default()
     };
-    client.mount(request).await.map(drop).map_err(text)
+    client.mount(request).await.map(drop).map_err(error_string)
 }
 
 /// Issues database credentials. Returns `None` if PostgreSQL is not installed.
-pub async fn lend(
+pub async fn issue(
     stage: &mut Stage,
     cluster: &mut ServerCluster,
     logs: &Path,
-) -> Outcome<Option<Lent>> {
+) -> Outcome<Option<LeasedUser>> {
     stage.step("Issue dynamic PostgreSQL credentials to a service");
     if postgres::programs().is_none() {
-        say("skipped: PostgreSQL is not installed (Debian package \"postgresql\")");
+        detail("skipped: PostgreSQL is not installed (Debian package \"postgresql\")");
         return Ok(None);
     }
     let database = Postgres::start(logs)?;
     database.sql(ADMIN)?;
-    say(format!("PostgreSQL is listening on {}", database.address));
+    detail(format!("PostgreSQL is listening on {}", database.address));
     let (admin, standby) = (cluster.client()?, cluster.standby().await?);
     mount(&admin, "database", "database").await?;
     mount(&admin, "auth/userpass", "userpass").await?;
-    let place = database.address;
-    let url =
-        format!("postgresql://{{{{username}}}}:{{{{password}}}}@{place}/postgres?sslmode=disable");
+    let address = database.address;
+    let url = format!(
+        "postgresql://{{{{username}}}}:{{{{password}}}}@{address}/postgres?sslmode=disable"
+    );
     let connection = json!({
         "plugin_name": "postgresql-database-plugin", "connection_url": url, "username": "tenure",
         "password": "change-me", "allowed_roles": "*",
@@ -76,46 +77,49 @@ pub async fn lend(
     let role = json!({"db_name": "shop", "creation_statements": CREATION, "default_ttl": "10m"});
     write(&admin, "database/roles/orders", role).await?;
     let policy = r#"path "database/creds/orders" { capabilities = ["read"] }"#;
-    admin.write_policy("orders", policy).await.map_err(text)?;
+    admin
+        .write_policy("orders", policy)
+        .await
+        .map_err(error_string)?;
     let service = json!({"password": "made up", "token_policies": "orders", "token_ttl": "1h"});
     write(&admin, "auth/userpass/users/orders", service).await?;
 
     let node = cluster.node(standby)?;
-    let proof = json!({"password": "made up"}).to_string();
-    let login = node.client_of(&Secret::new("none"));
-    let login = login.login("userpass/login/orders", proof.as_bytes());
-    let token = Secret::new(login.await.map_err(text)?.auth.client_token);
-    let client = node.client_of(&token);
-    let made = client
+    let credentials = json!({"password": "made up"}).to_string();
+    let login = node.client_with_token(&Secret::new("none"));
+    let login = login.login("userpass/login/orders", credentials.as_bytes());
+    let token = Secret::new(login.await.map_err(error_string)?.auth.client_token);
+    let client = node.client_with_token(&token);
+    let secret = client
         .read("database/creds/orders", &[])
         .await
-        .map_err(text)?;
-    let data: Value = serde_json::from_slice(&made.data).map_err(text)?;
+        .map_err(error_string)?;
+    let data: Value = serde_json::from_slice(&secret.data).map_err(error_string)?;
     let field = |name: &str| data[name].as_str().unwrap_or_default().to_owned();
-    let lent = Lent {
+    let user = LeasedUser {
         database,
         token,
-        lease: made.lease_id.clone(),
+        lease: secret.lease_id.clone(),
         name: field("username"),
         password: field("password"),
     };
-    if !lent.database.admits(&lent.name, &lent.password) {
+    if !user.database.can_log_in(&user.name, &user.password) {
         return Err("the new database user cannot log in".to_owned());
     }
-    say(format!(
+    detail(format!(
         "the service logs in and receives the database user {} with a 10-minute lease",
-        lent.name
+        user.name
     ));
-    say(format!(
+    detail(format!(
         "its password, {}, was generated for this lease only",
-        hint(&lent.password)
+        abbreviate(&user.password)
     ));
-    Ok(Some(lent))
+    Ok(Some(user))
 }
 
-impl Lent {
+impl LeasedUser {
     /// Renews the lease after the issuing node has died, then revokes it by revoking its token.
-    pub async fn end(
+    pub async fn renew_and_revoke(
         self,
         stage: &mut Stage,
         cluster: &ServerCluster,
@@ -125,27 +129,37 @@ impl Lent {
         let others: Vec<_> = (0..cluster.nodes.len())
             .filter(|index| *index != killed)
             .collect();
-        let admin = cluster.client_of(&others)?;
-        let client = admin.with_token(self.token.clone()).map_err(text)?;
-        let renewed = client.renew_lease(&self.lease, None).await.map_err(text)?;
+        let admin = cluster.client_for_nodes(&others)?;
+        let client = admin.with_token(self.token.clone()).map_err(error_string)?;
+        let renewed = client
+            .renew_lease(&self.lease, None)
+            .await
+            .map_err(error_string)?;
         let seconds = renewed.lease_duration.map_or(0, |left| left.seconds);
-        say(format!(
+        detail(format!(
             "renewed for {seconds} s, although the server that issued it is down"
         ));
-        admin.revoke_token(&self.token).await.map_err(text)?;
+        admin
+            .revoke_token(&self.token)
+            .await
+            .map_err(error_string)?;
         let revoked = Instant::now();
-        until("the database rejects the user", SOON, async || {
-            match self.database.admits(&self.name, &self.password) {
+        wait_until(
+            "the database rejects the user",
+            WAIT_TIMEOUT,
+            async || match self.database.can_log_in(&self.name, &self.password) {
                 true => Err("the user can still log in"),
                 false => Ok(()),
-            }
-        })
+            },
+        )
         .await?;
         let took = revoked.elapsed();
-        if took > REFUSED_WITHIN {
-            return Err(format!("revoking the database user took too long: {took:?}"));
+        if took > REVOCATION_LIMIT {
+            return Err(format!(
+                "revoking the database user took too long: {took:?}"
+            ));
         }
-        say(format!(
+        detail(format!(
             "the database rejects the user {} ms after the revocation",
             took.as_millis()
         ));

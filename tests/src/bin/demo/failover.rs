@@ -5,14 +5,18 @@ use std::time::Instant;
 
 use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, Traffic};
 
-use crate::open;
-use crate::stage::{Stage, say};
-use crate::tokens::{Tree, agree};
+use crate::stage::{Stage, detail};
+use crate::tokens::{TokenTree, check_tree};
+use crate::unseal_node;
 
 /// Number of clients that write while the leader is killed.
 const WRITERS: usize = 4;
 
-pub async fn kill(stage: &mut Stage, cluster: &mut ServerCluster, tree: &Tree) -> Outcome<usize> {
+pub async fn kill(
+    stage: &mut Stage,
+    cluster: &mut ServerCluster,
+    tree: &TokenTree,
+) -> Outcome<usize> {
     let active = cluster.wait_active().await?;
     stage.step(&format!(
         "Kill server {}, the active node, under load",
@@ -26,27 +30,33 @@ pub async fn kill(stage: &mut Stage, cluster: &mut ServerCluster, tree: &Tree) -
     let killed = Instant::now();
     cluster.node_mut(active)?.kill();
     let before = traffic.acked();
-    say(format!(
+    detail(format!(
         "{WRITERS} clients are writing through the standbys; kill -9 after {before} writes"
     ));
-    let next = cluster.wait_active_but(&[active]).await?;
+    let next = cluster.wait_active_except(&[active]).await?;
     traffic.wait_acked(200).await?;
     let gap = traffic.longest_gap(killed);
-    let notes = traffic.finish().await?;
-    say(format!(
+    let ledger = traffic.finish().await?;
+    detail(format!(
         "server {} took over; the longest gap between writes was {} ms",
         next + 1,
         gap.as_millis()
     ));
-    notes.verify(cluster, &others).await?;
-    say(format!(
+    ledger.verify(cluster, &others).await?;
+    detail(format!(
         "all {} acknowledged tokens are still valid, and all {} revoked tokens are rejected",
-        notes.live.len(),
-        notes.revoked.len()
+        ledger.live.len(),
+        ledger.revoked.len()
     ));
     for index in &others {
-        cluster.node(*index)?.refuses(tree.get("build")?).await?;
-        cluster.node(*index)?.accepts(tree.get("team")?).await?;
+        cluster
+            .node(*index)?
+            .ensure_rejects(tree.get("build")?)
+            .await?;
+        cluster
+            .node(*index)?
+            .ensure_accepts(tree.get("team")?)
+            .await?;
     }
     Ok(active)
 }
@@ -56,7 +66,7 @@ pub async fn rejoin(
     cluster: &mut ServerCluster,
     keys: &Keys,
     killed: usize,
-    tree: &Tree,
+    tree: &TokenTree,
 ) -> Outcome<()> {
     stage.step(&format!("Start server {} again", killed + 1));
     cluster.restart(killed).await?;
@@ -68,17 +78,17 @@ pub async fn rejoin(
     if !status.sealed {
         return Err("the restarted server is not sealed".to_owned());
     }
-    say("it starts sealed, because its keys were only in memory");
-    let progress = open(cluster, keys, killed).await?;
-    say(format!("{progress}: unsealed"));
-    cluster.wait_complete().await?;
-    agree(cluster, tree).await?;
+    detail("it starts sealed, because its keys were only in memory");
+    let progress = unseal_node(cluster, keys, killed).await?;
+    detail(format!("{progress}: unsealed"));
+    cluster.wait_converged().await?;
+    check_tree(cluster, tree).await?;
     let index = cluster
         .member(killed)
         .await?
         .state
         .map_or(0, |state| state.applied_index);
-    say(format!(
+    detail(format!(
         "it has caught up to log entry {index} and agrees with the other servers on every token"
     ));
     Ok(())

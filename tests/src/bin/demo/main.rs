@@ -11,22 +11,25 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use tenure_client::Secret;
-use tenure_tests::server_cluster::{Keys, Outcome, SOON, ServerCluster, ServerOptions, until};
+use tenure_tests::server_cluster::{
+    Keys, Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
-use crate::stage::{Stage, hint, say};
-use crate::tokens::Tree;
+use crate::stage::{Stage, abbreviate, detail};
+use crate::tokens::TokenTree;
 
 fn main() -> ExitCode {
-    stage::run(show())
+    stage::run(demo())
 }
 
-async fn show() -> Outcome<()> {
+async fn demo() -> Outcome<()> {
     let mut stage = Stage {
-        began: Instant::now(),
+        started: Instant::now(),
         steps: 0,
     };
-    let folder = tempfile::Builder::new().prefix("tenure-demo-").tempdir();
-    let folder = folder.map_err(|error| format!("failed to create a temporary directory: {error}"))?;
+    let temp_dir = tempfile::Builder::new().prefix("tenure-demo-").tempdir();
+    let temp_dir =
+        temp_dir.map_err(|error| format!("failed to create a temporary directory: {error}"))?;
     println!("Tenure issues tokens and secrets that expire on time, even when a server fails.");
     println!("This demo runs three servers on this machine, with TLS and on-disk storage.");
 
@@ -36,73 +39,79 @@ async fn show() -> Outcome<()> {
         ..ServerOptions::new(3)?
     };
     let mut cluster =
-        ServerCluster::spawn(folder.path(), &folder.path().join("logs"), options).await?;
+        ServerCluster::spawn(temp_dir.path(), &temp_dir.path().join("logs"), options).await?;
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
         let (url, pid) = (node.url(), node.process()?.pid());
-        say(format!("server {}: PID {pid}, listening on {url}", index + 1));
+        detail(format!(
+            "server {}: PID {pid}, listening on {url}",
+            index + 1
+        ));
     }
-    say(format!(
+    detail(format!(
         "data, logs and certificates: {}",
-        folder.path().display()
+        temp_dir.path().display()
     ));
 
     let keys = init(&mut stage, &mut cluster).await?;
     unseal(&mut stage, &mut cluster, &keys).await?;
-    let tree = Tree::plant(&mut stage, &mut cluster).await?;
+    let tree = TokenTree::create(&mut stage, &mut cluster).await?;
     tokens::renew(&mut stage, &mut cluster, &tree).await?;
     tokens::expire(&mut stage, &cluster).await?;
     tokens::revoke(&mut stage, &cluster, &tree).await?;
-    let lent = database::lend(&mut stage, &mut cluster, &folder.path().join("logs")).await?;
+    let database_user =
+        database::issue(&mut stage, &mut cluster, &temp_dir.path().join("logs")).await?;
     let killed = failover::kill(&mut stage, &mut cluster, &tree).await?;
-    if let Some(lent) = lent {
-        lent.end(&mut stage, &cluster, killed).await?;
+    if let Some(database_user) = database_user {
+        database_user
+            .renew_and_revoke(&mut stage, &cluster, killed)
+            .await?;
     }
     failover::rejoin(&mut stage, &mut cluster, &keys, killed, &tree).await?;
 
     stage.step("Clean up");
     stop(&mut cluster).await?;
     drop(cluster);
-    let path = folder.path().to_owned();
-    folder
+    let path = temp_dir.path().to_owned();
+    temp_dir
         .close()
         .map_err(|error| format!("failed to delete {}: {error}", path.display()))?;
-    say("all servers exited with code 0, and their data was deleted");
+    detail("all servers exited with code 0, and their data was deleted");
     println!(
         "\nAll checks passed in {:.1} s.",
-        stage.began.elapsed().as_secs_f64()
+        stage.started.elapsed().as_secs_f64()
     );
     Ok(())
 }
 
 async fn init(stage: &mut Stage, cluster: &mut ServerCluster) -> Outcome<Keys> {
     stage.step("Initialize the cluster with five key shares");
-    let early = cluster.node(0)?.client_of(&Secret::new("hvs.none"));
+    let early = cluster.node(0)?.client_with_token(&Secret::new("hvs.none"));
     let early = early.with_retry_window(Duration::ZERO).lookup_self().await;
     match early {
-        Err(error) => say(format!(
+        Err(error) => detail(format!(
             "before initialization, requests fail: {}",
             error.message()
         )),
         Ok(_) => return Err("an uninitialized server served a token lookup".to_owned()),
     }
     let keys = cluster.init(5, 3).await?;
-    say("data is encrypted under a root key that no server stores. It is split into 5 shares,");
-    say("and any 3 of them unseal a server. The shares are shown only once:");
+    detail("data is encrypted under a root key that no server stores. It is split into 5 shares,");
+    detail("and any 3 of them unseal a server. The shares are shown only once:");
     for (index, share) in keys.shares.iter().enumerate() {
         let start: String = share
             .iter()
             .take(3)
             .map(|byte| format!("{byte:02x}"))
             .collect();
-        say(format!(
+        detail(format!(
             "  share {}: {start}… ({} bytes)",
             index + 1,
             share.len()
         ));
     }
-    say(format!(
+    detail(format!(
         "  initial root token: {}",
-        hint(keys.root.expose())
+        abbreviate(keys.root.expose())
     ));
     Ok(keys)
 }
@@ -110,31 +119,31 @@ async fn init(stage: &mut Stage, cluster: &mut ServerCluster) -> Outcome<Keys> {
 async fn unseal(stage: &mut Stage, cluster: &mut ServerCluster, keys: &Keys) -> Outcome<()> {
     stage.step("Unseal each server with three shares");
     for index in 0..cluster.nodes.len() {
-        let progress = open(cluster, keys, index).await?;
-        let how = if index == 0 {
+        let progress = unseal_node(cluster, keys, index).await?;
+        let outcome = if index == 0 {
             "unsealed"
         } else {
             "joined the cluster and unsealed"
         };
-        say(format!("server {}: {progress}; {how}", index + 1));
+        detail(format!("server {}: {progress}; {outcome}", index + 1));
     }
     let active = cluster.wait_active().await?;
-    cluster.wait_complete().await?;
-    say(format!(
+    cluster.wait_converged().await?;
+    detail(format!(
         "server {} is active. The others are standbys, which replicate the data,",
         active + 1
     ));
-    say("serve reads and forward writes. A write commits once a majority has stored it.");
+    detail("serve reads and forward writes. A write commits once a majority has stored it.");
     Ok(())
 }
 
 /// Submits shares to a server one at a time, and returns a description of the progress.
-async fn open(cluster: &ServerCluster, keys: &Keys, index: usize) -> Outcome<String> {
+async fn unseal_node(cluster: &ServerCluster, keys: &Keys, index: usize) -> Outcome<String> {
     let node = cluster.node(index)?;
     // A new server must find the cluster before it can accept shares.
-    let threshold = until(
+    let threshold = wait_until(
         "the server reports its unseal threshold",
-        SOON,
+        WAIT_TIMEOUT,
         async || {
             let status = node.status().await.map_err(|error| error.to_string())?;
             if status.threshold > 0 {
@@ -145,7 +154,7 @@ async fn open(cluster: &ServerCluster, keys: &Keys, index: usize) -> Outcome<Str
         },
     );
     let threshold = threshold.await?;
-    let mut said = Vec::new();
+    let mut progress = Vec::new();
     // Any three shares work, so use a different set on each server.
     for number in (0..keys.threshold).map(|step| (index + 2 * step) % keys.shares.len()) {
         let share = keys.shares.get(number).ok_or("too few shares")?;
@@ -157,20 +166,20 @@ async fn open(cluster: &ServerCluster, keys: &Keys, index: usize) -> Outcome<Str
                 node.log_tail()
             )
         })?;
-        said.push(match status.sealed {
+        progress.push(match status.sealed {
             true => format!("share {} ({} of {threshold})", number + 1, status.progress),
             false => format!("share {} (threshold reached)", number + 1),
         });
         if !status.sealed {
             node.wait_health("tenure.ready", tenure_client::Health::Serving)
                 .await?;
-            return Ok(said.join(", "));
+            return Ok(progress.join(", "));
         }
     }
     Err(format!(
         "server {} is still sealed after {}",
         index + 1,
-        said.join(", ")
+        progress.join(", ")
     ))
 }
 
@@ -180,12 +189,14 @@ async fn stop(cluster: &mut ServerCluster) -> Outcome<()> {
     }
     for node in &mut cluster.nodes {
         let name = node.name.clone();
-        let end = until(&format!("{name} exits"), SOON, async || {
-            node.process()?.exited().ok_or_else(|| "still running".to_owned())
+        let exit = wait_until(&format!("{name} exits"), WAIT_TIMEOUT, async || {
+            node.process()?
+                .exited()
+                .ok_or_else(|| "still running".to_owned())
         })
         .await?;
-        if !end.success() {
-            return Err(format!("{name} exited with {end}"));
+        if !exit.success() {
+            return Err(format!("{name} exited with {exit}"));
         }
     }
     Ok(())

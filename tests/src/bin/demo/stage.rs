@@ -7,12 +7,12 @@ use tenure_tests::server_cluster::Outcome;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The time limit for the whole demo.
-const BOUND: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The conventional exit code after Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
 /// Runs a demo until it finishes, times out or is interrupted.
-pub fn run(show: impl Future<Output = Outcome<()>>) -> ExitCode {
+pub fn run(demo: impl Future<Output = Outcome<()>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();
@@ -27,13 +27,15 @@ pub fn run(show: impl Future<Output = Outcome<()>>) -> ExitCode {
             signal(SignalKind::terminate()),
         ) {
             (Ok(interrupt), Ok(end)) => (interrupt, end),
-            (Err(error), _) | (_, Err(error)) => return failed(&format!("failed to install signal handlers: {error}")),
+            (Err(error), _) | (_, Err(error)) => {
+                return failed(&format!("failed to install signal handlers: {error}"));
+            }
         };
         tokio::select! {
-            shown = tokio::time::timeout(BOUND, show) => match shown {
+            result = tokio::time::timeout(TIMEOUT, demo) => match result {
                 Ok(Ok(())) => ExitCode::SUCCESS,
                 Ok(Err(reason)) => failed(&reason),
-                Err(_) => failed(&format!("timed out after {} s", BOUND.as_secs())),
+                Err(_) => failed(&format!("timed out after {} s", TIMEOUT.as_secs())),
             },
             _ = interrupt.recv() => interrupted(),
             _ = end.recv() => interrupted(),
@@ -53,23 +55,23 @@ fn interrupted() -> ExitCode {
 
 /// Numbers the steps and prints the elapsed time at each.
 pub struct Stage {
-    pub began: Instant,
+    pub started: Instant,
     pub steps: u32,
 }
 
 impl Stage {
     pub fn step(&mut self, title: &str) {
         self.steps += 1;
-        let at = self.began.elapsed().as_secs_f64();
+        let at = self.started.elapsed().as_secs_f64();
         println!("\n{:2}. {title}  [{at:.1} s]", self.steps);
     }
 }
 
-pub fn say(text: impl AsRef<str>) {
+pub fn detail(text: impl AsRef<str>) {
     println!("    {}", text.as_ref());
 }
 
 /// Returns a prefix of a secret that is long enough to distinguish it but too short to use.
-pub fn hint(secret: &str) -> String {
+pub fn abbreviate(secret: &str) -> String {
     format!("{}…", secret.chars().take(8).collect::<String>())
 }

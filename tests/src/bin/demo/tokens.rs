@@ -5,21 +5,21 @@ use std::time::{Duration, Instant};
 
 use tenure_client::proto::{Auth, CreateTokenRequest, GrantLeaseRequest};
 use tenure_client::{Client, Secret};
-use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerNode, until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerNode, WAIT_TIMEOUT, wait_until};
 use tonic::Code;
 
-use crate::stage::{Stage, hint, say};
+use crate::stage::{Stage, abbreviate, detail};
 
 /// The TTL of the token and the lease that are left to expire.
 const SHORT_SECONDS: i64 = 2;
 
 /// A small tree of tokens.
-pub struct Tree {
+pub struct TokenTree {
     tokens: BTreeMap<&'static str, Secret>,
 }
 
-impl Tree {
-    pub async fn plant(stage: &mut Stage, cluster: &mut ServerCluster) -> Outcome<Self> {
+impl TokenTree {
+    pub async fn create(stage: &mut Stage, cluster: &mut ServerCluster) -> Outcome<Self> {
         let standby = cluster.standby().await?;
         write_policy(stage, cluster).await?;
         stage.step(&format!(
@@ -38,19 +38,19 @@ impl Tree {
             ("deploy", "team", 30, "        └─ deploy"),
         ] {
             let parent = tree.tokens.get(parent).unwrap_or(&root);
-            let auth = create(&node.client_of(parent), name, minutes * 60).await?;
-            say(format!(
+            let auth = create(&node.client_with_token(parent), name, minutes * 60).await?;
+            detail(format!(
                 "{line:<24} {}  {minutes} minutes",
-                hint(&auth.client_token)
+                abbreviate(&auth.client_token)
             ));
             tree.tokens.insert(name, Secret::new(auth.client_token));
         }
         for node in &cluster.nodes {
             for token in tree.tokens.values() {
-                node.accepts(token).await?;
+                node.ensure_accepts(token).await?;
             }
         }
-        say("every server accepts each token immediately");
+        detail("every server accepts each token immediately");
         Ok(tree)
     }
 
@@ -69,9 +69,9 @@ async fn write_policy(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()>
     let client = cluster.client()?;
     let written = client.write_policy("builder", POLICY).await;
     written.map_err(|error| format!("failed to write the policy: {error}"))?;
-    say(format!("policy \"builder\": {POLICY}"));
-    say("a token with this policy can create child tokens with a subset of its own policies;");
-    say("anything that no policy grants is denied");
+    detail(format!("policy \"builder\": {POLICY}"));
+    detail("a token with this policy can create child tokens with a subset of its own policies;");
+    detail("anything that no policy grants is denied");
     Ok(())
 }
 
@@ -88,40 +88,44 @@ async fn create(client: &Client, name: &str, seconds: i64) -> Outcome<Auth> {
         .map_err(|error| format!("failed to create token {name}: {error}"))
 }
 
-async fn left(node: &ServerNode, token: &Secret) -> Outcome<i64> {
+async fn remaining_ttl(node: &ServerNode, token: &Secret) -> Outcome<i64> {
     let info = node
-        .client_of(token)
+        .client_with_token(token)
         .lookup_self()
         .await
         .map_err(|error| error.to_string())?;
     Ok(info.ttl.map_or(0, |ttl| ttl.seconds))
 }
 
-pub async fn renew(stage: &mut Stage, cluster: &mut ServerCluster, tree: &Tree) -> Outcome<()> {
+pub async fn renew(
+    stage: &mut Stage,
+    cluster: &mut ServerCluster,
+    tree: &TokenTree,
+) -> Outcome<()> {
     stage.step("Renew a token");
     let build = tree.get("build")?;
     let active = cluster.wait_active().await?;
-    let before = left(cluster.node(active)?, build).await?;
+    let before = remaining_ttl(cluster.node(active)?, build).await?;
     let longer = Duration::from_secs(3600);
     let renewed = cluster
         .node(active)?
-        .client_of(build)
+        .client_with_token(build)
         .renew_self(Some(longer))
         .await;
     renewed.map_err(|error| format!("failed to renew the token: {error}"))?;
-    say(format!(
+    detail(format!(
         "\"build\" has {before} s left, and is renewed for an hour through server {}",
         active + 1
     ));
     for (index, node) in cluster.nodes.iter().enumerate() {
-        let now = left(node, build).await?;
+        let now = remaining_ttl(node, build).await?;
         if !(3500..=3600).contains(&now) {
             return Err(format!(
                 "server {} reports a TTL of {now} s after the renewal",
                 index + 1
             ));
         }
-        say(format!("server {} reports a TTL of {now} s", index + 1));
+        detail(format!("server {} reports a TTL of {now} s", index + 1));
     }
     Ok(())
 }
@@ -129,32 +133,34 @@ pub async fn renew(stage: &mut Stage, cluster: &mut ServerCluster, tree: &Tree) 
 pub async fn expire(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()> {
     stage.step("Let a token and a lease expire");
     let client = cluster.client()?;
-    let asked = Instant::now();
+    let requested_at = Instant::now();
     let auth = create(&client, "short", SHORT_SECONDS).await?;
-    let made = Instant::now();
+    let created_at = Instant::now();
     let token = Secret::new(auth.client_token);
     for node in &cluster.nodes {
-        node.accepts(&token).await?;
+        node.ensure_accepts(&token).await?;
     }
-    say(format!(
+    detail(format!(
         "created a token with a TTL of {SHORT_SECONDS} s; every server accepts it"
     ));
-    let life = Duration::from_secs(SHORT_SECONDS.unsigned_abs());
+    let ttl = Duration::from_secs(SHORT_SECONDS.unsigned_abs());
     for (index, node) in cluster.nodes.iter().enumerate() {
-        until("the expired token is rejected", SOON, async || {
-            match node.accepts(&token).await {
+        wait_until(
+            "the expired token is rejected",
+            WAIT_TIMEOUT,
+            async || match node.ensure_accepts(&token).await {
                 Ok(()) => Err("it is still accepted".to_owned()),
                 Err(_) => Ok(()),
-            }
-        })
+            },
+        )
         .await?;
-        if asked.elapsed() < life {
+        if requested_at.elapsed() < ttl {
             return Err(format!("server {} expired a token early", index + 1));
         }
-        node.refuses(&token).await?;
+        node.ensure_rejects(&token).await?;
     }
-    let late = made.elapsed().saturating_sub(life);
-    say(format!(
+    let late = created_at.elapsed().saturating_sub(ttl);
+    detail(format!(
         "all three servers reject it within {} ms of its expiry, and none before",
         late.as_millis()
     ));
@@ -164,7 +170,7 @@ pub async fn expire(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()> {
 /// Shows that a leased secret is readable until it expires, and not afterwards.
 async fn expire_lease(cluster: &ServerCluster) -> Outcome<()> {
     let client = cluster.client()?;
-    let asked = Instant::now();
+    let requested_at = Instant::now();
     let granted = client
         .grant_lease(GrantLeaseRequest {
             path: "db/prod/reader".to_owned(),
@@ -179,63 +185,68 @@ async fn expire_lease(cluster: &ServerCluster) -> Outcome<()> {
         .map_err(|error| format!("failed to grant a lease: {error}"))?;
     let id = granted.lease_id;
     for node in &cluster.nodes {
-        let shown = node.client_of(&cluster.root()).lookup_lease(&id).await;
-        let shown = shown.map_err(|error| format!("failed to look up the lease: {error}"))?;
-        if shown.payload.as_deref() != Some(b"a password of the demo".as_slice()) {
+        let lease = node
+            .client_with_token(&cluster.root())
+            .lookup_lease(&id)
+            .await;
+        let lease = lease.map_err(|error| format!("failed to look up the lease: {error}"))?;
+        if lease.payload.as_deref() != Some(b"a password of the demo".as_slice()) {
             return Err("a server returned the wrong payload".to_owned());
         }
     }
-    say(format!(
+    detail(format!(
         "leased a secret for {SHORT_SECONDS} s under db/prod/reader; every server returns it"
     ));
     for node in &cluster.nodes {
-        let client = node.client_of(&cluster.root());
-        until("the expired lease is gone", SOON, async || {
-            match client.lookup_lease(&id).await {
+        let client = node.client_with_token(&cluster.root());
+        wait_until(
+            "the expired lease is gone",
+            WAIT_TIMEOUT,
+            async || match client.lookup_lease(&id).await {
                 Ok(_) => Err("it is still returned".to_owned()),
                 Err(error) if error.code() == Code::NotFound => Ok(()),
                 Err(error) => Err(error.to_string()),
-            }
-        })
+            },
+        )
         .await?;
-        if asked.elapsed() < Duration::from_secs(SHORT_SECONDS.unsigned_abs()) {
+        if requested_at.elapsed() < Duration::from_secs(SHORT_SECONDS.unsigned_abs()) {
             return Err("a lease expired early".to_owned());
         }
     }
-    say("all three servers stop returning it when it expires, and none before");
+    detail("all three servers stop returning it when it expires, and none before");
     Ok(())
 }
 
-pub async fn revoke(stage: &mut Stage, cluster: &ServerCluster, tree: &Tree) -> Outcome<()> {
+pub async fn revoke(stage: &mut Stage, cluster: &ServerCluster, tree: &TokenTree) -> Outcome<()> {
     stage.step("Revoke a token and its children");
-    let began = Instant::now();
+    let started = Instant::now();
     let client = cluster.client()?;
     client
         .revoke_token(tree.get("build")?)
         .await
         .map_err(|error| format!("failed to revoke the token: {error}"))?;
-    say(format!(
+    detail(format!(
         "revoked \"build\" in {} ms",
-        began.elapsed().as_millis()
+        started.elapsed().as_millis()
     ));
-    agree(cluster, tree).await?;
-    say("every server rejects \"build\" and its child \"job\",");
-    say("and still accepts its parent \"team\" and its sibling \"deploy\"");
+    check_tree(cluster, tree).await?;
+    detail("every server rejects \"build\" and its child \"job\",");
+    detail("and still accepts its parent \"team\" and its sibling \"deploy\"");
     Ok(())
 }
 
 /// Checks that every server rejects the revoked branch and accepts the rest of the tree.
-pub async fn agree(cluster: &ServerCluster, tree: &Tree) -> Outcome<()> {
+pub async fn check_tree(cluster: &ServerCluster, tree: &TokenTree) -> Outcome<()> {
     for node in &cluster.nodes {
         for name in ["build", "job"] {
-            node.refuses(tree.get(name)?)
+            node.ensure_rejects(tree.get(name)?)
                 .await
-                .map_err(|why| format!("\"{name}\": {why}"))?;
+                .map_err(|reason| format!("\"{name}\": {reason}"))?;
         }
         for name in ["team", "deploy"] {
-            node.accepts(tree.get(name)?)
+            node.ensure_accepts(tree.get(name)?)
                 .await
-                .map_err(|why| format!("\"{name}\": {why}"))?;
+                .map_err(|reason| format!("\"{name}\": {reason}"))?;
         }
     }
     Ok(())

@@ -12,59 +12,71 @@ use tokio::net::TcpStream;
 pub struct Http(pub SocketAddr);
 
 /// An HTTP response with a JSON body.
-pub struct Answer {
+pub struct Response {
     status: u16,
     body: Value,
     /// The time from sending the request to the end of the response.
     pub took: Duration,
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+fn error_string(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
 impl Http {
-    pub async fn get(&self, path: &str, token: &str) -> Outcome<Answer> {
-        self.ask("GET", path, token, "").await
+    pub async fn get(&self, path: &str, token: &str) -> Outcome<Response> {
+        self.request("GET", path, token, "").await
     }
 
-    pub async fn post(&self, path: &str, token: &str, body: &str) -> Outcome<Answer> {
-        self.ask("POST", path, token, body).await
+    pub async fn post(&self, path: &str, token: &str, body: &str) -> Outcome<Response> {
+        self.request("POST", path, token, body).await
     }
 
-    async fn ask(&self, verb: &str, path: &str, token: &str, body: &str) -> Outcome<Answer> {
-        let mut stream = TcpStream::connect(self.0).await.map_err(text)?;
+    async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        token: &str,
+        body: &str,
+    ) -> Outcome<Response> {
+        let mut stream = TcpStream::connect(self.0).await.map_err(error_string)?;
         let token = match token {
             "" => String::new(),
             token => format!("x-vault-token: {token}\r\n"),
         };
         let request = format!(
-            "{verb} {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{token}content-length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{token}content-length: {}\r\n\r\n{body}",
             self.0,
             body.len()
         );
-        let asked = Instant::now();
-        stream.write_all(request.as_bytes()).await.map_err(text)?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.map_err(text)?;
-        let took = asked.elapsed();
-        let status = answer
+        let sent_at = Instant::now();
+        stream
+            .write_all(request.as_bytes())
+            .await
+            .map_err(error_string)?;
+        let mut response = String::new();
+        stream
+            .read_to_string(&mut response)
+            .await
+            .map_err(error_string)?;
+        let took = sent_at.elapsed();
+        let status = response
             .split(' ')
             .nth(1)
             .and_then(|status| status.parse().ok());
         // The body is one JSON object, so transfer framing can be ignored.
-        let body = answer.find('{').zip(answer.rfind('}'));
-        let body = body.and_then(|(from, to)| answer.get(from..=to));
-        Ok(Answer {
+        let body = response.find('{').zip(response.rfind('}'));
+        let body = body.and_then(|(from, to)| response.get(from..=to));
+        Ok(Response {
             status: status.ok_or("no HTTP response")?,
-            body: serde_json::from_str(body.unwrap_or("null")).map_err(text)?,
+            body: serde_json::from_str(body.unwrap_or("null")).map_err(error_string)?,
             took,
         })
     }
 }
 
-impl Answer {
-    pub fn must_be(&self, status: u16) -> Outcome<()> {
+impl Response {
+    pub fn expect_status(&self, status: u16) -> Outcome<()> {
         match self.status == status {
             true => Ok(()),
             false => Err(format!(
@@ -74,10 +86,10 @@ impl Answer {
         }
     }
 
-    pub fn text(&self, place: &str) -> Outcome<String> {
-        let found = self.body.pointer(place).and_then(Value::as_str);
+    pub fn string_at(&self, pointer: &str) -> Outcome<String> {
+        let found = self.body.pointer(pointer).and_then(Value::as_str);
         found
             .map(str::to_owned)
-            .ok_or_else(|| format!("the response has no {place}"))
+            .ok_or_else(|| format!("the response has no {pointer}"))
     }
 }

@@ -7,7 +7,9 @@ use aws_lc_rs::{
 use base64::{Engine, engine::general_purpose};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 
-use super::{CONFIG, LOGIN, SECOND, claims, play, proof, signature, unsigned, world};
+use super::{
+    CONFIG, LOGIN, SECOND, claims, cluster, login_data, mock_api_server, signature, unsigned,
+};
 use crate::testing::*;
 
 /// Generates a signing key and its PEM-encoded public key.
@@ -23,13 +25,13 @@ fn key() -> (EncodingKey, String) {
 /// Covers "kubernetes without its API" in `docs/semantics.md`. The API server is unreachable
 /// throughout.
 #[test]
-fn the_keys_of_a_cluster_tell_whose_a_token_is() {
+fn public_keys_verify_tokens() {
     let ((key, pem), (other_key, other_pem)) = (self::key(), self::key());
-    let mut world = world(6, json!({ "pem_keys": [other_pem, pem] }));
+    let mut world = cluster(6, json!({ "pem_keys": [other_pem, pem] }));
     let signed = |key: &EncodingKey, claims: Value| {
         encode(&Header::new(Algorithm::ES256), &claims, key).unwrap()
     };
-    let mut log_in = |jwt: &str| reason(world.log_in(LOGIN, proof(jwt)));
+    let mut log_in = |jwt: &str| reason(world.log_in(LOGIN, login_data(jwt)));
     let good = signed(&key, claims());
     assert_eq!(log_in(&good), "OK");
     assert_eq!(log_in(&signed(&other_key, claims())), "OK");
@@ -42,7 +44,7 @@ fn the_keys_of_a_cluster_tell_whose_a_token_is() {
     let secret = EncodingKey::from_secret(pem.as_bytes()).unwrap();
     let confused = encode(&Header::new(Algorithm::HS256), &claims(), &secret).unwrap();
     assert_eq!(log_in(&confused), "PERMISSION_DENIED");
-    for (name, value, wanted) in [
+    for (name, value, expected) in [
         ("exp", json!(SECOND - 30), "OK"),
         ("exp", json!(SECOND - 61), "PERMISSION_DENIED"),
         ("exp", Value::Null, "PERMISSION_DENIED"),
@@ -57,29 +59,29 @@ fn the_keys_of_a_cluster_tell_whose_a_token_is() {
     ] {
         let mut claims = claims();
         claims[name] = value.clone();
-        assert_eq!(log_in(&signed(&key, claims)), wanted, "{name} {value}");
+        assert_eq!(log_in(&signed(&key, claims)), expected, "{name} {value}");
     }
     // If both keys and a host are configured, both must accept the token.
     let both = json!({ "pem_keys": pem, "kubernetes_host": "k8s" });
     world.write(CONFIG, both).unwrap();
     assert_eq!(
-        reason(world.log_in(LOGIN, proof(&good))),
+        reason(world.log_in(LOGIN, login_data(&good))),
         "SYSTEM_UNREACHABLE"
     );
-    play(&mut world, 201, &good);
-    assert_eq!(reason(world.log_in(LOGIN, proof(&good))), "OK");
+    mock_api_server(&mut world, 201, &good);
+    assert_eq!(reason(world.log_in(LOGIN, login_data(&good))), "OK");
 }
 
 /// Uses an RSA key and a certificate that OpenSSL generated.
 #[test]
-fn keys_are_taken_in_all_forms() {
+fn rsa_keys_and_certificates_are_accepted() {
     let algorithms = |pem| signature::key(pem).map(|(_, algorithms)| algorithms.to_vec());
     assert_eq!(algorithms(RSA_KEY), Some(vec![Algorithm::RS256]));
     assert_eq!(algorithms(EC_CERTIFICATE), Some(vec![Algorithm::ES384]));
     assert_eq!(algorithms("-----BEGIN PUBLIC KEY-----"), None);
-    assert!(signature::proven(RSA_SIGNED, &[EC_CERTIFICATE.into(), RSA_KEY.into()]).is_some());
-    assert!(signature::proven(EC_SIGNED, &[RSA_KEY.into(), EC_CERTIFICATE.into()]).is_some());
-    assert!(signature::proven(EC_SIGNED, &[RSA_KEY.into()]).is_none());
+    assert!(signature::verify(RSA_SIGNED, &[EC_CERTIFICATE.into(), RSA_KEY.into()]).is_some());
+    assert!(signature::verify(EC_SIGNED, &[RSA_KEY.into(), EC_CERTIFICATE.into()]).is_some());
+    assert!(signature::verify(EC_SIGNED, &[RSA_KEY.into()]).is_none());
 }
 
 const RSA_KEY: &str = "\
@@ -124,13 +126,13 @@ nxQe_8SBz8ZQ0T98fsikHwi1b8Y5qW76Lrh7T4njd6g9qucbdK3jw3_mDMe6s203KLnP6rN5MFwi7YZc
 /// A deeply nested key could overflow the stack. A private key would be exposed to anyone who can
 /// read the configuration.
 #[test]
-fn only_public_keys_of_a_usual_length_are_read() {
+fn private_and_oversized_keys_are_rejected() {
     let (_, pem) = key();
     assert!(super::super::signature::key(&pem).is_some());
     let nested = general_purpose::STANDARD.encode([0x30, 0x80].repeat(8_000));
     let nested = format!("-----BEGIN PUBLIC KEY-----\n{nested}\n-----END PUBLIC KEY-----\n");
     let private = pem.replace("PUBLIC", "PRIVATE");
-    for refused in [nested, private] {
-        assert!(super::super::signature::key(&refused).is_none());
+    for invalid in [nested, private] {
+        assert!(super::super::signature::key(&invalid).is_none());
     }
 }

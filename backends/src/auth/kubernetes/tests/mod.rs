@@ -9,7 +9,7 @@ use tenure_core::types::{PolicySet, TokenId};
 
 use super::*;
 use crate::{
-    question::{HttpsRequest, ServiceAccount as OfPod},
+    external_call::{HttpsRequest, ServiceAccount as OfPod},
     testing::*,
 };
 
@@ -42,32 +42,32 @@ fn unsigned(claims: &Value) -> String {
 
 /// Returns a cluster with the auth method at `auth/k8s`, and a role for the accounts `ord*` in the
 /// namespace `shop`.
-fn world(seed: u64, config: Value) -> TestCluster {
-    let mut world = TestCluster::new(seed);
-    world.mount("auth/k8s", &BACKEND);
-    world.write(CONFIG, config).unwrap();
+fn cluster(seed: u64, config: Value) -> TestCluster {
+    let mut cluster = TestCluster::new(seed);
+    cluster.mount("auth/k8s", &BACKEND);
+    cluster.write(CONFIG, config).unwrap();
     let role = json!({
         "bound_service_account_names": "ord*", "bound_service_account_namespaces": ["shop"],
         "audience": "tenure", "token_policies": "p,maker", "token_ttl": "1h",
     });
-    world.write(ROLE_PATH, role).unwrap();
-    world
+    cluster.write(ROLE_PATH, role).unwrap();
+    cluster
 }
 
-fn proof(jwt: &str) -> Value {
+fn login_data(jwt: &str) -> Value {
     json!({ "role": "Shop", "jwt": jwt })
 }
 
-type Asked = Rc<RefCell<Vec<HttpsRequest>>>;
+type RecordedRequests = Rc<RefCell<Vec<HttpsRequest>>>;
 
 /// Installs a mock API server that responds with `status` and authenticates only the token `known`.
-fn play(world: &mut TestCluster, status: u16, known: &str) -> Asked {
-    let asked = Asked::default();
-    let (noted, known) = (Rc::clone(&asked), known.to_owned());
-    world.other_system = Box::new(move |request| {
-        noted.borrow_mut().push(request.clone());
+fn mock_api_server(cluster: &mut TestCluster, status: u16, known: &str) -> RecordedRequests {
+    let requests = RecordedRequests::default();
+    let (recorded, known) = (Rc::clone(&requests), known.to_owned());
+    cluster.https_mock = Box::new(move |request| {
+        recorded.borrow_mut().push(request.clone());
         let review: Value = serde_json::from_slice(&request.body).unwrap();
-        let said = match review["spec"]["token"] == known.as_str() {
+        let review_status = match review["spec"]["token"] == known.as_str() {
             true => json!({
                 "authenticated": true,
                 "user": { "username": "system:serviceaccount:shop:orders", "uid": "orders-uid" },
@@ -75,9 +75,12 @@ fn play(world: &mut TestCluster, status: u16, known: &str) -> Asked {
             }),
             false => json!({ "error": "[invalid bearer token, unknown]" }),
         };
-        Some((status, json!({ "kind": "TokenReview", "status": said })))
+        Some((
+            status,
+            json!({ "kind": "TokenReview", "status": review_status }),
+        ))
     });
-    asked
+    requests
 }
 
 fn header(request: &HttpsRequest, name: &str) -> String {
@@ -89,63 +92,66 @@ fn header(request: &HttpsRequest, name: &str) -> String {
 
 /// Covers "kubernetes" in `docs/semantics.md`.
 #[test]
-fn an_account_that_the_cluster_knows_gets_a_token() {
-    let mut world = world(
+fn authenticated_service_account_logs_in() {
+    let mut world = cluster(
         1,
         json!({ "kubernetes_host": "10.0.0.1:6443", "token_reviewer_jwt": "own" }),
     );
     let jwt = unsigned(&claims());
-    let asked = play(&mut world, 201, &jwt);
-    let info = world.log_in(LOGIN, proof(&jwt)).unwrap().info;
+    let requests = mock_api_server(&mut world, 201, &jwt);
+    let info = world.log_in(LOGIN, login_data(&jwt)).unwrap().info;
     let policies = PolicySet::parse(["default", "maker", "p"]).unwrap();
     assert_eq!(info.policies, policies);
     assert_eq!(info.display_name.as_str(), "k8s-shop-orders");
     assert_eq!(info.ttl.unwrap().as_seconds(), 3600);
-    let about = [
+    let alias_meta = [
         ("service_account_name", "orders"),
         ("service_account_namespace", "shop"),
         ("service_account_secret_name", ""),
         ("service_account_uid", "orders-uid"),
     ];
-    let of_token = [&[("role", "shop")], &about[..]].concat();
-    assert_eq!(info.meta.iter().collect::<Vec<_>>(), of_token);
+    let token_meta = [&[("role", "shop")], &alias_meta[..]].concat();
+    assert_eq!(info.meta.iter().collect::<Vec<_>>(), token_meta);
 
     let entity = format!("identity/entity/id/{}", info.entity.unwrap());
     let alias = world.read(&entity).unwrap()["aliases"][0].clone();
     assert_eq!(alias["name"], "orders-uid");
-    for (key, value) in about {
+    for (key, value) in alias_meta {
         assert_eq!(alias["metadata"][key], value);
     }
     let by_name = json!({ "alias_name_source": "serviceaccount_name" });
     world.write(ROLE_PATH, by_name).unwrap();
-    let entity = world.log_in(LOGIN, proof(&jwt)).unwrap().info.entity;
+    let entity = world.log_in(LOGIN, login_data(&jwt)).unwrap().info.entity;
     let entity = format!("identity/entity/id/{}", entity.unwrap());
     assert_eq!(
         world.read(&entity).unwrap()["aliases"][0]["name"],
         "shop/orders"
     );
 
-    let asked = asked.borrow();
-    assert_eq!(asked.len(), 2);
+    let requests = requests.borrow();
+    assert_eq!(requests.len(), 2);
     let url = "https://10.0.0.1:6443/apis/authentication.k8s.io/v1/tokenreviews";
-    assert_eq!((asked[0].method, asked[0].url.as_str()), ("POST", url));
-    assert_eq!(header(&asked[0], "authorization"), "Bearer own");
+    assert_eq!(
+        (requests[0].method, requests[0].url.as_str()),
+        ("POST", url)
+    );
+    assert_eq!(header(&requests[0], "authorization"), "Bearer own");
 }
 
 /// Legacy Secret-based tokens use different claim names.
 #[test]
-fn tokens_of_secrets_are_read_too() {
+fn legacy_secret_token_logs_in() {
     let name = "kubernetes.io/serviceaccount";
     let claims = json!({
         "iss": name, format!("{name}/namespace"): "shop", format!("{name}/secret.name"): "orders-token",
         format!("{name}/service-account.name"): "orders",
         format!("{name}/service-account.uid"): "orders-uid",
     });
-    let mut world = world(2, json!({ "kubernetes_host": "k8s" }));
+    let mut world = cluster(2, json!({ "kubernetes_host": "k8s" }));
     world.write(ROLE_PATH, json!({ "audience": "" })).unwrap();
     let jwt = unsigned(&claims);
-    play(&mut world, 201, &jwt);
-    let info = world.log_in(LOGIN, proof(&jwt)).unwrap().info;
+    mock_api_server(&mut world, 201, &jwt);
+    let info = world.log_in(LOGIN, login_data(&jwt)).unwrap().info;
     let secret = info
         .meta
         .iter()
@@ -155,23 +161,23 @@ fn tokens_of_secrets_are_read_too() {
 
 /// Neither the error nor the calls made reveal which roles exist or whom they allow.
 #[test]
-fn who_is_refused_is_told_one_thing_after_the_same_question() {
-    let mut world = world(
+fn all_denials_have_same_error_and_review() {
+    let mut world = cluster(
         3,
         json!({ "kubernetes_host": "k8s", "token_reviewer_jwt": "own" }),
     );
     let jwt = unsigned(&claims());
-    let refused = |world: &mut TestCluster, known: &str, proof: Value| {
-        let asked = play(world, 201, known);
-        let refusal = world.log_in(LOGIN, proof).err().unwrap();
-        assert_eq!(refusal.reason, "PERMISSION_DENIED");
-        assert!(refusal.cause.is_some() && !format!("{refusal:?}").contains(&jwt));
-        (refusal.message, asked.borrow().len())
+    let rejection = |world: &mut TestCluster, known: &str, proof: Value| {
+        let requests = mock_api_server(world, 201, known);
+        let error = world.log_in(LOGIN, proof).err().unwrap();
+        assert_eq!(error.reason, "PERMISSION_DENIED");
+        assert!(error.cause.is_some() && !format!("{error:?}").contains(&jwt));
+        (error.message, requests.borrow().len())
     };
-    let unknown = refused(&mut world, "another", proof(&jwt));
+    let unknown = rejection(&mut world, "another", login_data(&jwt));
     assert_eq!(unknown.1, 1);
     let no_role = json!({ "role": "none", "jwt": jwt });
-    assert_eq!(refused(&mut world, &jwt, no_role), unknown);
+    assert_eq!(rejection(&mut world, &jwt, no_role), unknown);
     for (field, value) in [
         ("bound_service_account_names", "order"),
         ("bound_service_account_namespaces", "shop2,sho"),
@@ -179,38 +185,42 @@ fn who_is_refused_is_told_one_thing_after_the_same_question() {
     ] {
         let before = world.read(ROLE_PATH).unwrap()[field].clone();
         world.write(ROLE_PATH, json!({ field: value })).unwrap();
-        assert_eq!(refused(&mut world, &jwt, proof(&jwt)), unknown, "{field}");
+        assert_eq!(
+            rejection(&mut world, &jwt, login_data(&jwt)),
+            unknown,
+            "{field}"
+        );
         world.write(ROLE_PATH, json!({ field: before })).unwrap();
     }
     // Kubernetes attributes the token to a different account.
     let mut other = claims();
     other["kubernetes.io"]["serviceaccount"]["uid"] = json!("other-uid");
     let other = unsigned(&other);
-    assert_eq!(refused(&mut world, &other, proof(&other)), unknown);
+    assert_eq!(rejection(&mut world, &other, login_data(&other)), unknown);
     // A malformed token is never sent to Kubernetes.
     for text in ["a.b.c", "canary", "", &format!("{jwt}\r\nx: y")] {
-        assert_eq!(refused(&mut world, text, proof(text)).1, 0, "{text}");
+        assert_eq!(rejection(&mut world, text, login_data(text)).1, 0, "{text}");
     }
-    play(&mut world, 201, &jwt);
-    assert_eq!(reason(world.log_in(LOGIN, proof(&jwt))), "OK");
+    mock_api_server(&mut world, 201, &jwt);
+    assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), "OK");
 }
 
 #[test]
-fn a_cluster_that_can_not_be_asked_refuses_nobody() {
-    let mut world = world(
+fn kubernetes_outage_is_not_reported_as_denial() {
+    let mut world = cluster(
         4,
         json!({ "kubernetes_host": "k8s", "token_reviewer_jwt": "own" }),
     );
     let jwt = unsigned(&claims());
     assert_eq!(
-        reason(world.log_in(LOGIN, proof(&jwt))),
+        reason(world.log_in(LOGIN, login_data(&jwt))),
         "SYSTEM_UNREACHABLE"
     );
     // A rejected reviewer token is not reported as a denial either.
     for status in [401, 403, 404, 429, 500, 503] {
-        play(&mut world, status, &jwt);
+        mock_api_server(&mut world, status, &jwt);
         assert_eq!(
-            reason(world.log_in(LOGIN, proof(&jwt))),
+            reason(world.log_in(LOGIN, login_data(&jwt))),
             "SYSTEM_UNREACHABLE"
         );
     }
@@ -218,59 +228,71 @@ fn a_cluster_that_can_not_be_asked_refuses_nobody() {
     world
         .write(CONFIG, json!({ "kubernetes_host": "k8s" }))
         .unwrap();
-    for (status, wanted) in [
+    for (status, expected) in [
         (401, "PERMISSION_DENIED"),
         (500, "SYSTEM_UNREACHABLE"),
         (201, "OK"),
     ] {
-        let asked = play(&mut world, status, &jwt);
-        assert_eq!(reason(world.log_in(LOGIN, proof(&jwt))), wanted);
+        let requests = mock_api_server(&mut world, status, &jwt);
+        assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), expected);
         assert_eq!(
-            header(&asked.borrow()[0], "authorization"),
+            header(&requests.borrow()[0], "authorization"),
             format!("Bearer {jwt}")
         );
     }
 }
 
 #[test]
-fn what_is_not_configured_comes_from_the_pod() {
-    let mut world = world(5, json!({ "kubernetes_host": "k8s" }));
+fn reviewer_token_and_ca_default_to_pod() {
+    let mut world = cluster(5, json!({ "kubernetes_host": "k8s" }));
     let jwt = unsigned(&claims());
-    let of_pod = |token: &str| {
+    let pod_account = |token: &str| {
         Some(OfPod {
             token: token.to_owned().into(),
-            authorities: format!("ca of {token}"),
+            ca_certificates: format!("ca of {token}"),
         })
     };
-    let shown = |world: &mut TestCluster| {
-        let asked = play(world, 201, &jwt);
-        assert_eq!(reason(world.log_in(LOGIN, proof(&jwt))), "OK");
-        let asked = asked.borrow();
+    let sent_credentials = |world: &mut TestCluster| {
+        let requests = mock_api_server(world, 201, &jwt);
+        assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), "OK");
+        let requests = requests.borrow();
         (
-            header(&asked[0], "authorization"),
-            asked[0].authorities.clone(),
+            header(&requests[0], "authorization"),
+            requests[0].ca_certs.clone(),
         )
     };
-    world.service_account = of_pod("one");
-    assert_eq!(shown(&mut world), ("Bearer one".into(), "ca of one".into()));
+    world.service_account = pod_account("one");
+    assert_eq!(
+        sent_credentials(&mut world),
+        ("Bearer one".into(), "ca of one".into())
+    );
     // Kubernetes has rotated the pod's token.
-    world.service_account = of_pod("two");
-    assert_eq!(shown(&mut world), ("Bearer two".into(), "ca of two".into()));
+    world.service_account = pod_account("two");
+    assert_eq!(
+        sent_credentials(&mut world),
+        ("Bearer two".into(), "ca of two".into())
+    );
     let ca = "-----BEGIN CERTIFICATE-----";
     let config = json!({ "kubernetes_host": "k8s", "kubernetes_ca_cert": ca });
     world.write(CONFIG, config).unwrap();
-    assert_eq!(shown(&mut world), ("Bearer two".into(), ca.into()));
+    assert_eq!(
+        sent_credentials(&mut world),
+        ("Bearer two".into(), ca.into())
+    );
     let config = json!({ "kubernetes_host": "k8s", "disable_local_ca_jwt": true });
     world.write(CONFIG, config).unwrap();
-    assert_eq!(shown(&mut world), (format!("Bearer {jwt}"), String::new()));
+    assert_eq!(
+        sent_credentials(&mut world),
+        (format!("Bearer {jwt}"), String::new())
+    );
 }
 
 #[test]
-fn issuers_are_checked_where_that_is_wanted() {
-    let mut world = world(7, json!({ "kubernetes_host": "k8s" }));
+fn issuer_is_checked_when_enabled() {
+    let mut world = cluster(7, json!({ "kubernetes_host": "k8s" }));
     let jwt = unsigned(&claims());
-    play(&mut world, 201, &jwt);
-    for (config, wanted) in [
+    mock_api_server(&mut world, 201, &jwt);
+    for (config, expected) in [
         (json!({ "issuer": "others" }), "OK"),
         (
             json!({ "disable_iss_validation": false }),
@@ -284,13 +306,13 @@ fn issuers_are_checked_where_that_is_wanted() {
         let mut config = config;
         config["kubernetes_host"] = json!("k8s");
         world.write(CONFIG, config).unwrap();
-        assert_eq!(reason(world.log_in(LOGIN, proof(&jwt))), wanted);
+        assert_eq!(reason(world.log_in(LOGIN, login_data(&jwt))), expected);
     }
 }
 
 #[test]
 fn roles_and_configurations_are_managed() {
-    let mut world = world(
+    let mut world = cluster(
         8,
         json!({ "kubernetes_host": "https://k8s/", "token_reviewer_jwt": "canary" }),
     );
@@ -308,11 +330,11 @@ fn roles_and_configurations_are_managed() {
     ] {
         let mut config = json!({ "kubernetes_host": "k8s" });
         config[field] = value;
-        let refused = world.write(CONFIG, config).err().unwrap().to_string();
-        assert!(refused.starts_with(field), "{refused}");
+        let rejection = world.write(CONFIG, config).err().unwrap().to_string();
+        assert!(rejection.starts_with(field), "{rejection}");
     }
-    let nobody = world.write(CONFIG, json!({})).err().unwrap();
-    assert!(nobody.to_string().starts_with("kubernetes_host: "));
+    let empty_config = world.write(CONFIG, json!({})).err().unwrap();
+    assert!(empty_config.to_string().starts_with("kubernetes_host: "));
     assert_eq!(world.read(CONFIG).unwrap(), config);
 
     let role = world.read("auth/k8s/role/SHOP").unwrap();
@@ -331,9 +353,9 @@ fn roles_and_configurations_are_managed() {
         ("alias_name_source", "name"),
         ("token_policies", "root"),
     ] {
-        let refused = world.write(ROLE_PATH, json!({ field: value }));
-        let refused = refused.err().unwrap().to_string();
-        assert!(refused.starts_with(field), "{refused}");
+        let rejection = world.write(ROLE_PATH, json!({ field: value }));
+        let rejection = rejection.err().unwrap().to_string();
+        assert!(rejection.starts_with(field), "{rejection}");
     }
     let half = world.write(
         "auth/k8s/role/half",
@@ -348,16 +370,16 @@ fn roles_and_configurations_are_managed() {
 /// Covers "kubernetes renewal" in `docs/semantics.md`. Renewal does not need the service account
 /// token to be valid.
 #[test]
-fn a_token_is_renewed_while_its_role_is_for_its_account() {
-    let mut world = world(9, json!({ "kubernetes_host": "k8s" }));
+fn token_is_renewable_while_role_allows_account() {
+    let mut world = cluster(9, json!({ "kubernetes_host": "k8s" }));
     world.write_policy(
         "maker",
         r#"path "auth/token/renew-self" { capabilities = ["update"] }"#,
     );
     let jwt = unsigned(&claims());
-    play(&mut world, 201, &jwt);
-    let token: TokenId = world.log_in(LOGIN, proof(&jwt)).unwrap().id;
-    world.other_system = Box::new(|_| None);
+    mock_api_server(&mut world, 201, &jwt);
+    let token: TokenId = world.log_in(LOGIN, login_data(&jwt)).unwrap().id;
+    world.https_mock = Box::new(|_| None);
     assert_eq!(reason(world.renew(&token)), "OK");
     for (changed, back) in [
         (

@@ -12,8 +12,8 @@ use tenure_core::{
 use crate::testing::*;
 
 #[test]
-fn bad_paths_are_refused() {
-    let mut world = TestCluster::with_kv(1, 1);
+fn invalid_paths_are_rejected() {
+    let mut cluster = TestCluster::with_kv(1, 1);
     let long = format!("kv/{}", "a".repeat(257));
     let deep = format!("kv{}", "/a".repeat(33));
     for path in [
@@ -28,24 +28,24 @@ fn bad_paths_are_refused() {
         &long,
         &deep,
     ] {
-        let written = world.write(path, json!({"k": 1}));
+        let written = cluster.write(path, json!({"k": 1}));
         assert_eq!(reason(written), "INVALID_ARGUMENT", "{path:?}");
-        assert_eq!(reason(world.read(path)), "INVALID_ARGUMENT", "{path:?}");
-        assert_eq!(reason(world.delete(path)), "INVALID_ARGUMENT", "{path:?}");
+        assert_eq!(reason(cluster.read(path)), "INVALID_ARGUMENT", "{path:?}");
+        assert_eq!(reason(cluster.delete(path)), "INVALID_ARGUMENT", "{path:?}");
     }
-    assert_eq!(reason(world.list("kv//")), "INVALID_ARGUMENT");
+    assert_eq!(reason(cluster.list("kv//")), "INVALID_ARGUMENT");
     // Paths are case-sensitive and are not percent-decoded here.
     for path in ["KV/a", "kv2/a", "%6bv/a"] {
-        assert_eq!(reason(world.read(path)), "MOUNT_NOT_FOUND", "{path}");
+        assert_eq!(reason(cluster.read(path)), "MOUNT_NOT_FOUND", "{path}");
     }
     for path in ["sys/mounts", "auth/token/create", "sys"] {
-        assert_eq!(reason(world.read(path)), "RESERVED_PATH", "{path}");
+        assert_eq!(reason(cluster.read(path)), "RESERVED_PATH", "{path}");
     }
 }
 
 #[test]
-fn bad_data_is_refused() {
-    let mut world = TestCluster::with_kv(2, 1);
+fn invalid_data_is_rejected() {
+    let mut cluster = TestCluster::with_kv(2, 1);
     let deep = format!(
         r#"{{"k":{}{}}}"#,
         "[".repeat(JSON_DEPTH_MAX),
@@ -65,51 +65,53 @@ fn bad_data_is_refused() {
         bomb.as_bytes(),
     ];
     for data in cases {
-        let written = world.ask("kv/a", TestRequest::Write(data));
+        let written = cluster.request("kv/a", TestRequest::Write(data));
         assert_eq!(reason(written), "INVALID_ARGUMENT");
     }
     let huge = format!(r#"{{"k":"{}"}}"#, "x".repeat(SECRET_DATA_BYTES_MAX - 8));
-    world
-        .ask("kv/a", TestRequest::Write(huge.as_bytes()))
+    cluster
+        .request("kv/a", TestRequest::Write(huge.as_bytes()))
         .unwrap();
     let huge = format!(r#"{{"k":"{}"}}"#, "x".repeat(SECRET_DATA_BYTES_MAX - 7));
     assert_eq!(
-        reason(world.ask("kv/a", TestRequest::Write(huge.as_bytes()))),
+        reason(cluster.request("kv/a", TestRequest::Write(huge.as_bytes()))),
         "TOO_LARGE"
     );
     // Brackets inside strings do not count towards the depth.
     let text = format!(r#"{{"k":"\"{}"}}"#, "[".repeat(1_000));
-    world
-        .ask("kv/a", TestRequest::Write(text.as_bytes()))
+    cluster
+        .request("kv/a", TestRequest::Write(text.as_bytes()))
         .unwrap();
     assert_eq!(
-        reason(world.ask("kv", TestRequest::List("zz", 1))),
+        reason(cluster.request("kv", TestRequest::List("zz", 1))),
         "INVALID_ARGUMENT"
     );
 }
 
 #[test]
-fn a_patch_can_not_grow_a_secret_beyond_the_bound() {
-    let mut world = TestCluster::with_kv(3, 2);
+fn patch_cannot_exceed_size_limit() {
+    let mut cluster = TestCluster::with_kv(3, 2);
     let half = "x".repeat(SECRET_DATA_BYTES_MAX * 2 / 3);
-    world
+    cluster
         .write("kv/data/a", json!({"data": {"a": half}}))
         .unwrap();
-    let patched = world.patch("kv/data/a", json!({"data": {"b": half}}));
+    let patched = cluster.patch("kv/data/a", json!({"data": {"b": half}}));
     assert_eq!(reason(patched), "TOO_LARGE");
 }
 
 #[test]
 fn unknown_fields_are_named_without_their_values() {
-    let mut world = TestCluster::with_kv(4, 2);
+    let mut cluster = TestCluster::with_kv(4, 2);
     let text = br#"{"data":{},"options":{"cass":0},"dada":"secret"}"#;
-    let reply = world.ask("kv/data/a", TestRequest::Write(text)).unwrap();
+    let reply = cluster
+        .request("kv/data/a", TestRequest::Write(text))
+        .unwrap();
     let expected = [
         "these options were ignored: cass",
         "these fields were ignored: dada",
     ];
     assert_eq!(reply.warnings, expected);
-    let read = world.ask("kv/data/a", TestRequest::Read(br#"{"verison":"1"}"#));
+    let read = cluster.request("kv/data/a", TestRequest::Read(br#"{"verison":"1"}"#));
     assert_eq!(
         read.unwrap().warnings,
         ["these fields were ignored: verison"]
@@ -117,17 +119,17 @@ fn unknown_fields_are_named_without_their_values() {
 }
 
 #[test]
-fn what_no_policy_grants_is_denied_whether_it_is_there_or_not() {
-    let mut world = TestCluster::with_kv(5, 1);
-    let token = world.child();
+fn unauthorized_paths_are_denied_whether_or_not_they_exist() {
+    let mut cluster = TestCluster::with_kv(5, 1);
+    let token = cluster.child();
     for path in ["kv/a", "sys/x", "none/x", "cubbyholes/a"] {
-        for ask in [
+        for request in [
             TestRequest::Read(b""),
             TestRequest::Write(b"{}"),
             TestRequest::Delete,
         ] {
-            let asked = world.ask_as(&token, path, ask);
-            assert_eq!(reason(asked), "PERMISSION_DENIED", "{path}");
+            let result = cluster.request_as(&token, path, request);
+            assert_eq!(reason(result), "PERMISSION_DENIED", "{path}");
         }
     }
 }
@@ -135,43 +137,43 @@ fn what_no_policy_grants_is_denied_whether_it_is_there_or_not() {
 /// Data that only some JSON parsers accept is rejected, because policy constraints could not check
 /// it.
 #[test]
-fn data_that_policies_can_not_read_is_refused() {
-    let mut world = TestCluster::with_kv(6, 1);
-    world.write_policy(
+fn data_that_policies_cannot_parse_is_rejected() {
+    let mut cluster = TestCluster::with_kv(6, 1);
+    cluster.write_policy(
         "maker",
         r#"path "kv/*" { capabilities = ["create", "update"] denied_parameters = { "no" = [] } }"#,
     );
-    let token = world.child();
+    let token = cluster.child();
     for text in [
         r#"{"no":1,"x":1e999}"#,
         r#"{"no":1,"x":"\ud800"}"#,
         r#"{"no":1,"x":[{"y":1e999}]}"#,
     ] {
-        let asked = world.ask_as(&token, "kv/a", TestRequest::Write(text.as_bytes()));
-        assert_eq!(reason(asked), "INVALID_ARGUMENT", "{text}");
-        let asked = world.ask("kv/a", TestRequest::Write(text.as_bytes()));
-        assert_eq!(reason(asked), "INVALID_ARGUMENT", "{text}");
+        let result = cluster.request_as(&token, "kv/a", TestRequest::Write(text.as_bytes()));
+        assert_eq!(reason(result), "INVALID_ARGUMENT", "{text}");
+        let result = cluster.request("kv/a", TestRequest::Write(text.as_bytes()));
+        assert_eq!(reason(result), "INVALID_ARGUMENT", "{text}");
     }
-    let denied = world.ask_as(&token, "kv/a", TestRequest::Write(br#"{"no":1}"#));
+    let denied = cluster.request_as(&token, "kv/a", TestRequest::Write(br#"{"no":1}"#));
     assert_eq!(reason(denied), "PERMISSION_DENIED");
     let many = format!("{{\"a\":[{}0]}}", "{\"\":0},".repeat(20_000));
-    let asked = world.ask("kv/a", TestRequest::Write(many.as_bytes()));
-    assert_eq!(reason(asked), "INVALID_ARGUMENT");
-    assert!(!world.exists("kv/a"));
+    let result = cluster.request("kv/a", TestRequest::Write(many.as_bytes()));
+    assert_eq!(reason(result), "INVALID_ARGUMENT");
+    assert!(!cluster.exists("kv/a"));
 }
 
 /// A caller with only `create` can write a new secret if it satisfies the parameter constraints.
 /// The choice between create and update does not depend on those constraints.
 #[test]
 fn a_new_secret_with_the_required_parameters_is_created() {
-    let mut world = TestCluster::with_kv(7, 1);
-    world.write_policy(
+    let mut cluster = TestCluster::with_kv(7, 1);
+    cluster.write_policy(
         "maker",
         r#"path "kv/new/*" { capabilities = ["create"] required_parameters = ["owner"] }"#,
     );
-    let token = world.child();
+    let token = cluster.child();
     let mut write =
-        |path, text: &[u8]| reason(world.ask_as(&token, path, TestRequest::Write(text)));
+        |path, text: &[u8]| reason(cluster.request_as(&token, path, TestRequest::Write(text)));
     assert_eq!(write("kv/new/a", br#"{"x":1}"#), "PERMISSION_DENIED");
     assert_eq!(write("kv/new/a", br#"{"owner":"x"}"#), "OK");
     assert_eq!(write("kv/new/a", br#"{"owner":"y"}"#), "PERMISSION_DENIED");
@@ -183,8 +185,8 @@ fn a_new_secret_with_the_required_parameters_is_created() {
 /// exactly.
 #[test]
 fn policies_see_what_is_stored() {
-    let mut world = TestCluster::with_kv(8, 1);
-    world.write_policy(
+    let mut cluster = TestCluster::with_kv(8, 1);
+    cluster.write_policy(
         "maker",
         r#"path "kv/*" {
             capabilities = ["create", "update"]
@@ -192,7 +194,7 @@ fn policies_see_what_is_stored() {
             denied_parameters = { "n" = [18446744073709551616] }
         }"#,
     );
-    let token = world.child();
+    let token = cluster.child();
     for (text, expected) in [
         (r#"{"role":"user"}"#, "OK"),
         (r#"{"role":["us\u0065r"],"x":{"role":"admin"}}"#, "OK"),
@@ -214,12 +216,12 @@ fn policies_see_what_is_stored() {
             "PERMISSION_DENIED",
         ),
     ] {
-        let asked = world.ask_as(&token, "kv/a", TestRequest::Write(text.as_bytes()));
-        assert_eq!(reason(asked), expected, "{text}");
+        let result = cluster.request_as(&token, "kv/a", TestRequest::Write(text.as_bytes()));
+        assert_eq!(reason(result), expected, "{text}");
     }
     let admitted = br#"{"$serde_json::private::RawValue":"no JSON"}"#;
     assert_eq!(
-        reason(world.ask("kv/a", TestRequest::Write(admitted))),
+        reason(cluster.request("kv/a", TestRequest::Write(admitted))),
         "OK"
     );
 }
@@ -227,9 +229,9 @@ fn policies_see_what_is_stored() {
 /// A denied value is denied in any spelling, and an allowed value is allowed only as spelled. Vault
 /// and OpenBao do the same, except that they accept other spellings of a denied value.
 #[test]
-fn rules_see_through_the_spellings_of_options() {
-    let mut world = TestCluster::with_kv(13, 2);
-    world.write_policy(
+fn parameter_constraints_handle_alternate_spellings() {
+    let mut cluster = TestCluster::with_kv(13, 2);
+    cluster.write_policy(
         "maker",
         r#"path "kv/config" {
             capabilities = ["update"]
@@ -244,7 +246,7 @@ fn rules_see_through_the_spellings_of_options() {
             denied_parameters = { "versions" = [1] }
         }"#,
     );
-    let token = world.child();
+    let token = cluster.child();
     for (path, text, expected) in [
         ("kv/config", r#"{"max_versions":"3"}"#, "PERMISSION_DENIED"),
         ("kv/config", r#"{"max_versions":3}"#, "PERMISSION_DENIED"),
@@ -270,15 +272,15 @@ fn rules_see_through_the_spellings_of_options() {
         ("kv/destroy/a", r#"{"versions":"2,1"}"#, "PERMISSION_DENIED"),
         ("kv/destroy/a", r#"{"versions":"2,3"}"#, "OK"),
     ] {
-        let asked = world.ask_as(&token, path, TestRequest::Write(text.as_bytes()));
-        assert_eq!(reason(asked), expected, "{path} {text}");
+        let result = cluster.request_as(&token, path, TestRequest::Write(text.as_bytes()));
+        assert_eq!(reason(result), expected, "{path} {text}");
     }
 }
 
 /// JSON inside a string is never parsed, so it cannot bypass the size and depth limits.
 #[test]
-fn texts_within_texts_are_not_read() {
-    let mut world = TestCluster::with_kv(9, 2);
+fn json_inside_strings_is_not_parsed() {
+    let mut cluster = TestCluster::with_kv(9, 2);
     let inner = format!("[{}0]", "0,".repeat(200_000));
     let mut nested = format!("{}{}", "[".repeat(60), "]".repeat(60));
     for _ in 0..8 {
@@ -291,36 +293,36 @@ fn texts_within_texts_are_not_read() {
     ] {
         let trick = format!(r#"{{"$serde_json::private::RawValue":{text}}}"#);
         let stored = format!(r#"{{"data":{{"k":{trick}}}}}"#);
-        let asked = world.ask("kv/data/a", TestRequest::Write(stored.as_bytes()));
-        assert_eq!(reason(asked), "OK");
+        let result = cluster.request("kv/data/a", TestRequest::Write(stored.as_bytes()));
+        assert_eq!(reason(result), "OK");
         for field in ["max_versions", "cas_required", "delete_version_after"] {
             let set = format!(r#"{{"{field}":{trick}}}"#);
             for path in ["kv/config", "kv/metadata/a"] {
-                let asked = world.ask(path, TestRequest::Write(set.as_bytes()));
-                assert_eq!(reason(asked), "INVALID_ARGUMENT", "{field}");
+                let result = cluster.request(path, TestRequest::Write(set.as_bytes()));
+                assert_eq!(reason(result), "INVALID_ARGUMENT", "{field}");
             }
         }
         for value in [&trick, &format!(r#"{{"k":{trick}}}"#)] {
             let set = format!(r#"{{"custom_metadata":{value}}}"#);
-            for ask in [
+            for request in [
                 TestRequest::Write(set.as_bytes()),
                 TestRequest::Patch(set.as_bytes()),
             ] {
-                let asked = reason(world.ask("kv/metadata/a", ask));
-                assert_eq!(asked, "INVALID_ARGUMENT");
+                let result = reason(cluster.request("kv/metadata/a", request));
+                assert_eq!(result, "INVALID_ARGUMENT");
             }
         }
         let named = format!(r#"{{"versions":{trick}}}"#);
-        let asked = world.ask("kv/destroy/a", TestRequest::Write(named.as_bytes()));
-        assert_eq!(reason(asked), "INVALID_ARGUMENT");
+        let result = cluster.request("kv/destroy/a", TestRequest::Write(named.as_bytes()));
+        assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
 }
 
 /// The limit on the number of versions applies to both the list and the string form.
 #[test]
 fn versions_are_bounded() {
-    let mut world = TestCluster::with_kv(10, 2);
-    world.write("kv/data/a", json!({"data": {}})).unwrap();
+    let mut cluster = TestCluster::with_kv(10, 2);
+    cluster.write("kv/data/a", json!({"data": {}})).unwrap();
     let numbers = |n: usize| (1..=n).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     for (text, expected) in [
         (format!(r#"{{"versions":"{}"}}"#, numbers(1_000)), "OK"),
@@ -337,33 +339,35 @@ fn versions_are_bounded() {
             "OK",
         ),
     ] {
-        let asked = world.ask("kv/undelete/a", TestRequest::Write(text.as_bytes()));
-        assert_eq!(reason(asked), expected, "{:.40}", text);
+        let result = cluster.request("kv/undelete/a", TestRequest::Write(text.as_bytes()));
+        assert_eq!(reason(result), expected, "{:.40}", text);
     }
 }
 
 /// The length limit applies only to the secret's name, so no upgrade, remount or endpoint prefix
 /// makes a secret unreachable.
 #[test]
-fn a_name_that_could_be_written_can_be_reached_for_good() {
-    let mut world = TestCluster::with_kv(11, 1);
-    let root = world.root.clone();
+fn longest_name_stays_reachable_after_upgrade_and_remount() {
+    let mut cluster = TestCluster::with_kv(11, 1);
+    let root = cluster.root.clone();
     let many = vec!["a"; 32].join("/");
     let long = [vec!["b".repeat(255); 4].join("/"), "b".to_owned()].concat();
     for name in [&many, &long] {
-        world.write(&format!("kv/{name}"), json!({"k": 1})).unwrap();
-        world
+        cluster
+            .write(&format!("kv/{name}"), json!({"k": 1}))
+            .unwrap();
+        cluster
             .write(&format!("cubbyhole/{name}"), json!({"k": 1}))
             .unwrap();
         for mount in ["kv", "cubbyhole"] {
-            let longer = world.write(&format!("{mount}/{name}/c"), json!({"k": 1}));
+            let longer = cluster.write(&format!("{mount}/{name}/c"), json!({"k": 1}));
             assert_eq!(reason(longer), "INVALID_ARGUMENT");
         }
     }
     let to = [vec!["m".repeat(255); 4].join("/"), "m".to_owned()].concat();
     let (from, moved) = (Path::parse("kv").unwrap(), Path::parse(&to).unwrap());
-    world.upgrade("kv");
-    world
+    cluster.upgrade("kv");
+    cluster
         .commit(|context, random| {
             let caller = identify(context, &root)?;
             let action = ManageMounts::Remount;
@@ -373,16 +377,16 @@ fn a_name_that_could_be_written_can_be_reached_for_good() {
     let one = json!({"versions": [1]});
     for name in [&many, &long] {
         assert_eq!(
-            world.read(&format!("{to}/data/{name}")).unwrap()["data"]["k"],
+            cluster.read(&format!("{to}/data/{name}")).unwrap()["data"]["k"],
             1
         );
         for verb in ["delete", "undelete", "destroy"] {
-            world
+            cluster
                 .write(&format!("{to}/{verb}/{name}"), one.clone())
                 .unwrap();
         }
-        world.delete(&format!("{to}/metadata/{name}")).unwrap();
-        let longer = world.write(&format!("{to}/data/{name}/c"), json!({"data": {}}));
+        cluster.delete(&format!("{to}/metadata/{name}")).unwrap();
+        let longer = cluster.write(&format!("{to}/data/{name}/c"), json!({"data": {}}));
         assert_eq!(reason(longer), "INVALID_ARGUMENT");
     }
 }
@@ -390,13 +394,13 @@ fn a_name_that_could_be_written_can_be_reached_for_good() {
 /// In a patch, `null` resets a field to its default, as in RFC 7396. In a write it does too, except
 /// for a duration, which is unchanged. Vault and OpenBao behave the same.
 #[test]
-fn null_in_metadata_takes_a_field_back() {
-    let mut world = TestCluster::with_kv(12, 2);
+fn null_resets_metadata_field() {
+    let mut cluster = TestCluster::with_kv(12, 2);
     let set = json!({
         "max_versions": 5, "cas_required": true, "delete_version_after": "1h",
         "custom_metadata": {"a": "1"},
     });
-    world.write("kv/metadata/a", set.clone()).unwrap();
+    cluster.write("kv/metadata/a", set.clone()).unwrap();
     let fields = [
         "max_versions",
         "cas_required",
@@ -405,14 +409,21 @@ fn null_in_metadata_takes_a_field_back() {
     ];
     let fresh = [json!(0), json!(false), json!("0s"), Value::Null];
     for (field, fresh) in fields.into_iter().zip(fresh) {
-        world.write("kv/metadata/a", set.clone()).unwrap();
-        world.write("kv/metadata/a", json!({field: null})).unwrap();
+        cluster.write("kv/metadata/a", set.clone()).unwrap();
+        cluster
+            .write("kv/metadata/a", json!({field: null}))
+            .unwrap();
         let stays = field == "delete_version_after";
-        assert_eq!(world.read("kv/metadata/a").unwrap()[field] != fresh, stays);
-        world.write("kv/metadata/a", set.clone()).unwrap();
-        world.patch("kv/metadata/a", json!({field: null})).unwrap();
         assert_eq!(
-            world.read("kv/metadata/a").unwrap()[field],
+            cluster.read("kv/metadata/a").unwrap()[field] != fresh,
+            stays
+        );
+        cluster.write("kv/metadata/a", set.clone()).unwrap();
+        cluster
+            .patch("kv/metadata/a", json!({field: null}))
+            .unwrap();
+        assert_eq!(
+            cluster.read("kv/metadata/a").unwrap()[field],
             fresh,
             "{field}"
         );

@@ -14,8 +14,8 @@ enum Step {
     Delete(u8),
     Versions(u8, u8, u8),
     MaxVersions(u8, u8),
-    Forget(u8),
-    Pass(u8),
+    DeleteMetadata(u8),
+    AdvanceTime(u8),
 }
 
 /// A version's data, unless it was destroyed, and whether it is deleted.
@@ -36,8 +36,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => name.clone().prop_map(Step::Delete),
         8 => (name.clone(), 0..3u8, 1..4u8).prop_map(|(name, what, version)| Step::Versions(name, what, version)),
         1 => (name.clone(), 0..4u8).prop_map(|(name, max)| Step::MaxVersions(name, max)),
-        1 => name.prop_map(Step::Forget),
-        1 => (1..100u8).prop_map(Step::Pass),
+        1 => name.prop_map(Step::DeleteMetadata),
+        1 => (1..100u8).prop_map(Step::AdvanceTime),
     ]
 }
 
@@ -51,7 +51,7 @@ fn add(secret: &mut Secret, data: u64) {
     secret.versions.retain(|version, _| version + max > current);
 }
 
-fn apply(world: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &Step, count: u64) {
+fn apply(cluster: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &Step, count: u64) {
     match *step {
         Step::Put(name, cas) => {
             let name = usize::from(name);
@@ -60,17 +60,20 @@ fn apply(world: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &St
                 body["options"] = json!({"cas": cas});
             }
             let current = model.get(&name).map_or(0, |secret| secret.current);
-            let fits = cas.is_none_or(|cas| u64::from(cas) == current);
-            let written = world.write(&format!("kv/data/{}", NAMES[name]), body);
-            assert_eq!(reason(written), if fits { "OK" } else { "CAS_MISMATCH" });
-            if fits {
+            let cas_matches = cas.is_none_or(|cas| u64::from(cas) == current);
+            let written = cluster.write(&format!("kv/data/{}", NAMES[name]), body);
+            assert_eq!(
+                reason(written),
+                if cas_matches { "OK" } else { "CAS_MISMATCH" }
+            );
+            if cas_matches {
                 add(model.entry(name).or_default(), count);
             }
         }
         Step::Patch(name) => {
             let name = usize::from(name);
             let path = format!("kv/data/{}", NAMES[name]);
-            let patched = world.patch(&path, json!({"data": {"n": count}}));
+            let patched = cluster.patch(&path, json!({"data": {"n": count}}));
             let secret = model.get_mut(&name);
             let secret = secret.filter(|secret| {
                 let latest = secret.versions.get(&secret.current);
@@ -86,7 +89,7 @@ fn apply(world: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &St
         }
         Step::Delete(name) => {
             let name = usize::from(name);
-            world.delete(&format!("kv/data/{}", NAMES[name])).unwrap();
+            cluster.delete(&format!("kv/data/{}", NAMES[name])).unwrap();
             if let Some(secret) = model.get_mut(&name)
                 && let Some(version) = secret.versions.get_mut(&secret.current)
             {
@@ -97,7 +100,9 @@ fn apply(world: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &St
             let name = usize::from(name);
             let part = ["delete", "undelete", "destroy"][usize::from(what)];
             let path = format!("kv/{part}/{}", NAMES[name]);
-            world.write(&path, json!({"versions": [version]})).unwrap();
+            cluster
+                .write(&path, json!({"versions": [version]}))
+                .unwrap();
             let secret = model.get_mut(&name);
             let version = secret.and_then(|secret| secret.versions.get_mut(&version.into()));
             if let Some(version) = version.filter(|version| version.0.is_some()) {
@@ -111,34 +116,34 @@ fn apply(world: &mut TestCluster, model: &mut BTreeMap<usize, Secret>, step: &St
         Step::MaxVersions(name, max) => {
             let name = usize::from(name);
             let path = format!("kv/metadata/{}", NAMES[name]);
-            world.write(&path, json!({"max_versions": max})).unwrap();
+            cluster.write(&path, json!({"max_versions": max})).unwrap();
             model.entry(name).or_default().max = max.into();
         }
-        Step::Forget(name) => {
+        Step::DeleteMetadata(name) => {
             let name = usize::from(name);
-            world
+            cluster
                 .delete(&format!("kv/metadata/{}", NAMES[name]))
                 .unwrap();
             model.remove(&name);
         }
-        Step::Pass(seconds) => world.pass(seconds.into()),
+        Step::AdvanceTime(seconds) => cluster.advance_seconds(seconds.into()),
     }
 }
 
-fn compare(world: &mut TestCluster, model: &BTreeMap<usize, Secret>) {
+fn compare(cluster: &mut TestCluster, model: &BTreeMap<usize, Secret>) {
     for (index, name) in NAMES.iter().enumerate() {
         let secret = model.get(&index);
         for version in 1..8u64 {
-            let read = world.read_with(&format!("kv/data/{name}"), json!({"version": version}));
+            let read = cluster.read_with(&format!("kv/data/{name}"), json!({"version": version}));
             let expected = secret.and_then(|secret| secret.versions.get(&version));
             match (read, expected) {
                 (Ok(read), Some((Some(data), false))) => {
                     assert!(!read.deleted);
-                    assert_eq!(shown(read)["data"]["n"], json!(data));
+                    assert_eq!(reply_json(read)["data"]["n"], json!(data));
                 }
                 (Ok(read), Some((data, _))) => {
                     assert!(read.deleted);
-                    let read = shown(read);
+                    let read = reply_json(read);
                     assert_eq!(read["data"], Value::Null);
                     assert_eq!(read["metadata"]["destroyed"], json!(data.is_none()));
                 }
@@ -146,7 +151,7 @@ fn compare(world: &mut TestCluster, model: &BTreeMap<usize, Secret>) {
                 (read, expected) => panic!("{} {expected:?}", reason(read)),
             }
         }
-        let metadata = world.read(&format!("kv/metadata/{name}"));
+        let metadata = cluster.read(&format!("kv/metadata/{name}"));
         match secret {
             None => assert_eq!(reason(metadata), "SECRET_NOT_FOUND"),
             Some(secret) => assert_eq!(metadata.unwrap()["current_version"], json!(secret.current)),
@@ -154,10 +159,10 @@ fn compare(world: &mut TestCluster, model: &BTreeMap<usize, Secret>) {
     }
     // The store contains exactly the rows that the model expects.
     let versions = model.values().flat_map(|secret| secret.versions.values());
-    let kept = versions.filter(|version| version.0.is_some()).count();
-    assert_eq!(world.rows::<KvVersions>().len(), kept);
-    assert_eq!(world.rows::<KvMetadatas>().len(), model.len());
-    assert_eq!(world.rows::<SecretNames>().is_empty(), model.is_empty());
+    let stored = versions.filter(|version| version.0.is_some()).count();
+    assert_eq!(cluster.rows::<KvVersions>().len(), stored);
+    assert_eq!(cluster.rows::<KvMetadatas>().len(), model.len());
+    assert_eq!(cluster.rows::<SecretNames>().is_empty(), model.is_empty());
 }
 
 proptest! {

@@ -4,18 +4,18 @@ use tenure_core::state::{KvMetadatas, KvVersions, SecretNames};
 
 use crate::testing::*;
 
-fn world(seed: u64) -> TestCluster {
+fn cluster(seed: u64) -> TestCluster {
     TestCluster::with_kv(seed, 2)
 }
 
-fn put(world: &mut TestCluster, name: &str, data: Value) -> Value {
+fn put(cluster: &mut TestCluster, name: &str, data: Value) -> Value {
     let path = format!("kv/data/{name}");
-    world.write(&path, json!({"data": data})).unwrap()
+    cluster.write(&path, json!({"data": data})).unwrap()
 }
 
 #[test]
 fn each_write_is_a_version() {
-    let mut world = world(1);
+    let mut world = cluster(1);
     let first = put(&mut world, "a", json!({"k": 1}));
     assert_eq!(first["version"], json!(1));
     assert_eq!(first["deletion_time"], json!(""));
@@ -26,7 +26,7 @@ fn each_write_is_a_version() {
     let old = world
         .read_with("kv/data/a", json!({"version": "1"}))
         .unwrap();
-    assert_eq!(shown(old)["data"], json!({"k": 1}));
+    assert_eq!(reply_json(old)["data"], json!({"k": 1}));
     assert_eq!(world.read("kv/data/a").unwrap()["data"], json!({}));
     let none = world.read_with("kv/data/a", json!({"version": 3}));
     assert_eq!(reason(none), "SECRET_NOT_FOUND");
@@ -34,23 +34,23 @@ fn each_write_is_a_version() {
 
 #[test]
 fn digits_are_kept() {
-    let mut world = world(2);
+    let mut world = cluster(2);
     let number = "123456789012345678901234567890.10";
     let text = format!(r#"{{"data":{{"n": {number}, "o":{{"x":1}}}}}}"#);
     world
-        .ask("kv/data/a", TestRequest::Write(text.as_bytes()))
+        .request("kv/data/a", TestRequest::Write(text.as_bytes()))
         .unwrap();
     world
         .patch("kv/data/a", json!({"data": {"o": {"y": 2}}}))
         .unwrap();
-    let read = world.ask("kv/data/a", TestRequest::Read(b"")).unwrap();
+    let read = world.request("kv/data/a", TestRequest::Read(b"")).unwrap();
     let read = String::from_utf8(read.data.to_vec()).unwrap();
     assert!(read.contains(&format!(r#""n":{number}"#)), "{read}");
 }
 
 #[test]
 fn cas_and_cas_required() {
-    let mut world = world(3);
+    let mut world = cluster(3);
     let write = |world: &mut TestCluster, cas: u64| {
         world.write(
             "kv/data/a",
@@ -86,20 +86,20 @@ fn cas_and_cas_required() {
         "CAS_REQUIRED"
     );
     put(&mut world, "b", json!({}));
-    let wrong = world.write("kv/data/b", json!({"data": {}, "options": {"cas": "x"}}));
-    assert_eq!(reason(wrong), "INVALID_ARGUMENT");
+    let invalid = world.write("kv/data/b", json!({"data": {}, "options": {"cas": "x"}}));
+    assert_eq!(reason(invalid), "INVALID_ARGUMENT");
     let none = world.write("kv/data/b", json!({"data": {}, "options": {"cas": -1}}));
     assert_eq!(reason(none), "CAS_MISMATCH");
 }
 
 #[test]
-fn what_is_deleted_is_not_shown_and_comes_back() {
-    let mut world = world(4);
+fn deleted_version_is_hidden_and_can_be_undeleted() {
+    let mut world = cluster(4);
     put(&mut world, "a", json!({"k": 1}));
     world.delete("kv/data/a").unwrap();
-    let reply = world.ask("kv/data/a", TestRequest::Read(b"")).unwrap();
+    let reply = world.request("kv/data/a", TestRequest::Read(b"")).unwrap();
     assert!(reply.deleted);
-    let read = shown(reply);
+    let read = reply_json(reply);
     assert_eq!(
         (&read["data"], &read["metadata"]["version"]),
         (&Value::Null, &json!(1))
@@ -131,8 +131,8 @@ fn what_is_deleted_is_not_shown_and_comes_back() {
 
 /// Destroying a version must remove its data from the store.
 #[test]
-fn destroying_is_for_good() {
-    let mut world = world(5);
+fn destroy_is_permanent() {
+    let mut world = cluster(5);
     put(&mut world, "a", json!({"k": 1}));
     put(&mut world, "a", json!({"k": 2}));
     world
@@ -142,16 +142,16 @@ fn destroying_is_for_good() {
     world
         .write("kv/undelete/a", json!({"versions": [2]}))
         .unwrap();
-    let reply = world.ask("kv/data/a", TestRequest::Read(b"")).unwrap();
+    let reply = world.request("kv/data/a", TestRequest::Read(b"")).unwrap();
     assert!(reply.deleted);
-    assert_eq!(shown(reply)["metadata"]["destroyed"], json!(true));
+    assert_eq!(reply_json(reply)["metadata"]["destroyed"], json!(true));
     let first = world.read_with("kv/data/a", json!({"version": 1})).unwrap();
-    assert_eq!(shown(first)["data"], json!({"k": 1}));
+    assert_eq!(reply_json(first)["data"], json!({"k": 1}));
 }
 
 #[test]
 fn deleting_the_metadata_deletes_everything() {
-    let mut world = world(6);
+    let mut world = cluster(6);
     put(&mut world, "a/b", json!({"k": 1}));
     put(&mut world, "a/b", json!({"k": 2}));
     world.delete("kv/metadata/a/b").unwrap();
@@ -165,7 +165,7 @@ fn deleting_the_metadata_deletes_everything() {
 
 #[test]
 fn paths_of_kv_2() {
-    let mut world = world(7);
+    let mut world = cluster(7);
     put(&mut world, "a/b", json!({}));
     put(&mut world, "c", json!({}));
     assert_eq!(world.list("kv/metadata/").unwrap(), ["a/", "c"]);
@@ -195,8 +195,8 @@ fn paths_of_kv_2() {
 
 /// The oldest version must be pruned by the write that exceeds the limit.
 #[test]
-fn as_many_versions_are_kept_as_configured() {
-    let mut world = world(8);
+fn max_versions_prunes_old_versions() {
+    let mut world = cluster(8);
     let kept = |world: &mut TestCluster, name: &str| {
         let metadata = world.read(&format!("kv/metadata/{name}")).unwrap();
         let versions = metadata["versions"].as_object().unwrap().len();
@@ -228,16 +228,16 @@ fn as_many_versions_are_kept_as_configured() {
 
 #[test]
 fn custom_metadata_is_kept_and_patched() {
-    let mut world = world(9);
+    let mut world = cluster(9);
     let metadata = json!({"max_versions": 5, "custom_metadata": {"a": "1"}});
     world.write("kv/metadata/a", metadata).unwrap();
     let written = put(&mut world, "a", json!({"k": 1}));
     assert_eq!(written["custom_metadata"], json!({"a": "1"}));
     let patch = json!({"custom_metadata": {"b": "2"}});
     world.patch("kv/metadata/a", patch).unwrap();
-    let shown = world.read("kv/metadata/a").unwrap();
-    assert_eq!(shown["custom_metadata"], json!({"a": "1", "b": "2"}));
-    assert_eq!(shown["max_versions"], json!(5));
+    let data = world.read("kv/metadata/a").unwrap();
+    assert_eq!(data["custom_metadata"], json!({"a": "1", "b": "2"}));
+    assert_eq!(data["max_versions"], json!(5));
     world
         .patch("kv/metadata/a", json!({"custom_metadata": {"a": null}}))
         .unwrap();
@@ -252,13 +252,13 @@ fn custom_metadata_is_kept_and_patched() {
         world.read("kv/metadata/a").unwrap()["custom_metadata"],
         Value::Null
     );
-    for wrong in [
+    for invalid in [
         json!({"n": {"x": 1}}),
         json!({"n": [1]}),
         json!("x"),
         json!({"k".repeat(129): "v"}),
     ] {
-        let written = world.write("kv/metadata/b", json!({"custom_metadata": wrong}));
+        let written = world.write("kv/metadata/b", json!({"custom_metadata": invalid}));
         assert_eq!(reason(written), "INVALID_ARGUMENT");
     }
     assert_eq!(
@@ -267,24 +267,24 @@ fn custom_metadata_is_kept_and_patched() {
     );
     let numbers = br#"{"custom_metadata": {"n": 1.50, "t": true}}"#;
     world
-        .ask("kv/metadata/b", TestRequest::Write(numbers))
+        .request("kv/metadata/b", TestRequest::Write(numbers))
         .unwrap();
-    let shown = world.read("kv/metadata/b").unwrap();
-    assert_eq!(shown["custom_metadata"], json!({"n": "1.50", "t": "1"}));
+    let data = world.read("kv/metadata/b").unwrap();
+    assert_eq!(data["custom_metadata"], json!({"n": "1.50", "t": "1"}));
 }
 
 /// An empty `cas` value means 0, so it must not overwrite an existing secret.
 #[test]
-fn a_comparison_with_nothing_is_one_with_no_version() {
-    let mut world = world(13);
-    for (name, nothing) in ["a", "b", "c"]
+fn empty_cas_means_version_zero() {
+    let mut world = cluster(13);
+    for (name, empty) in ["a", "b", "c"]
         .iter()
         .zip([json!(null), json!(""), json!("0")])
     {
-        let body = json!({"data": {"by": "first"}, "options": {"cas": nothing}});
+        let body = json!({"data": {"by": "first"}, "options": {"cas": empty}});
         let path = format!("kv/data/{name}");
         world.write(&path, body).unwrap();
-        let body = json!({"data": {"by": "second"}, "options": {"cas": nothing}});
+        let body = json!({"data": {"by": "second"}, "options": {"cas": empty}});
         assert_eq!(reason(world.write(&path, body.clone())), "CAS_MISMATCH");
         assert_eq!(reason(world.patch(&path, body)), "CAS_MISMATCH");
         assert_eq!(world.read(&path).unwrap()["data"]["by"], json!("first"));
@@ -299,8 +299,8 @@ fn a_comparison_with_nothing_is_one_with_no_version() {
 /// Checks how many of 13 versions are kept for each combination of mount and secret settings, where
 /// 0 means unset. The results match Vault and OpenBao.
 #[test]
-fn of_two_numbers_of_versions_the_greater_one_holds() {
-    let mut world = world(14);
+fn greater_max_versions_applies() {
+    let mut world = cluster(14);
     for (mount, own, kept) in [
         (0, 0, 10),
         (0, 1, 1),
@@ -327,12 +327,12 @@ fn of_two_numbers_of_versions_the_greater_one_holds() {
 }
 
 #[test]
-fn changes_of_metadata_are_compared_with_its_version() {
-    let mut world = world(15);
+fn metadata_cas_checks_metadata_version() {
+    let mut world = cluster(15);
     let write = |world: &mut TestCluster, body| reason(world.write("kv/metadata/a", body));
     let version = |world: &mut TestCluster| {
-        let shown = world.read("kv/metadata/a").unwrap();
-        shown["current_metadata_version"].clone()
+        let data = world.read("kv/metadata/a").unwrap();
+        data["current_metadata_version"].clone()
     };
     put(&mut world, "a", json!({}));
     assert_eq!(version(&mut world), json!(0));
@@ -345,8 +345,8 @@ fn changes_of_metadata_are_compared_with_its_version() {
     let first = json!({"max_versions": 3, "metadata_cas": 0});
     assert_eq!(write(&mut world, first.clone()), "OK");
     assert_eq!(write(&mut world, first), "CAS_MISMATCH");
-    let nothing = json!({"max_versions": 4, "metadata_cas": null});
-    assert_eq!(write(&mut world, nothing), "CAS_MISMATCH");
+    let null_cas = json!({"max_versions": 4, "metadata_cas": null});
+    assert_eq!(write(&mut world, null_cas), "CAS_MISMATCH");
     let patched = world.patch(
         "kv/metadata/a",
         json!({"max_versions": 4, "metadata_cas": 1}),
@@ -366,8 +366,8 @@ fn changes_of_metadata_are_compared_with_its_version() {
 
 /// A negative `delete_version_after` on the mount disables automatic deletion.
 #[test]
-fn a_mount_may_keep_its_versions_whatever_their_secrets_say() {
-    let mut world = world(16);
+fn mount_can_disable_delete_version_after() {
+    let mut world = cluster(16);
     let own = json!({"delete_version_after": "1h"});
     world.write("kv/metadata/a", own).unwrap();
     let config = |world: &mut TestCluster, after: Value| {
@@ -375,13 +375,14 @@ fn a_mount_may_keep_its_versions_whatever_their_secrets_say() {
         world.write("kv/config", written).unwrap();
         world.read("kv/config").unwrap()["delete_version_after"].clone()
     };
-    let ends = |world: &mut TestCluster| put(world, "a", json!({}))["deletion_time"] != json!("");
-    for keeps in [json!("-1s"), json!(-5), json!("-2h")] {
-        assert_eq!(config(&mut world, keeps), json!("-1s"));
-        assert!(!ends(&mut world));
+    let has_deletion_time =
+        |world: &mut TestCluster| put(world, "a", json!({}))["deletion_time"] != json!("");
+    for negative in [json!("-1s"), json!(-5), json!("-2h")] {
+        assert_eq!(config(&mut world, negative), json!("-1s"));
+        assert!(!has_deletion_time(&mut world));
     }
     assert_eq!(config(&mut world, json!("0s")), json!("0s"));
-    assert!(ends(&mut world));
+    assert!(has_deletion_time(&mut world));
     let own = json!({"delete_version_after": "-1s"});
     assert_eq!(
         reason(world.write("kv/metadata/a", own)),
@@ -391,7 +392,7 @@ fn a_mount_may_keep_its_versions_whatever_their_secrets_say() {
 
 #[test]
 fn a_patch_merges() {
-    let mut world = world(10);
+    let mut world = cluster(10);
     put(
         &mut world,
         "a",
@@ -413,8 +414,8 @@ fn a_patch_merges() {
 
 /// A version becomes unreadable at its deletion time, without waiting for a cleanup.
 #[test]
-fn versions_end_by_themselves() {
-    let mut world = world(11);
+fn versions_are_deleted_after_configured_time() {
+    let mut world = cluster(11);
     world
         .write("kv/config", json!({"delete_version_after": "10s"}))
         .unwrap();
@@ -438,20 +439,20 @@ fn versions_end_by_themselves() {
         world.read("kv/metadata/b").unwrap()["delete_version_after"],
         json!("1h0m0s")
     );
-    world.pass(1);
+    world.advance_seconds(1);
     assert_eq!(world.read("kv/data/a").unwrap()["data"], json!({}));
-    world.pass(1);
+    world.advance_seconds(1);
     assert_eq!(world.read("kv/data/a").unwrap()["data"], Value::Null);
     world
         .write("kv/undelete/a", json!({"versions": [1]}))
         .unwrap();
-    world.pass(3600);
+    world.advance_seconds(3600);
     assert_eq!(world.read("kv/data/a").unwrap()["data"], json!({}));
 }
 
 #[test]
 fn subkeys_show_no_values() {
-    let mut world = world(12);
+    let mut world = cluster(12);
     put(
         &mut world,
         "a",
@@ -465,7 +466,7 @@ fn subkeys_show_no_values() {
         .read_with("kv/subkeys/a", json!({"depth": 1}))
         .unwrap();
     assert_eq!(
-        shown(flat)["subkeys"],
+        reply_json(flat)["subkeys"],
         json!({"a": null, "n": null, "l": null, "o": null})
     );
 }

@@ -1,7 +1,7 @@
 //! The `config` endpoint: settings for all secrets of a mount.
 
 use serde_json::json;
-use tenure_core::{refusal::Refusal, state::KvConfigs};
+use tenure_core::{request_error::RequestError, state::KvConfigs};
 
 use super::{
     CAS_REQUIRED, DELETE_VERSION_AFTER, METADATA_CAS_REQUIRED, max_versions, stored_config,
@@ -9,23 +9,23 @@ use super::{
 use crate::{backend::Reply, json::go_duration, request::Request};
 
 /// The `delete_version_after` value that represents disabled automatic deletion.
-const KEEPS: &str = "-1s";
+const DELETION_DISABLED: &str = "-1s";
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = stored_config(request)?;
-    let shown = json!({
+    let data = json!({
         "cas_required": config.cas_required,
         "delete_version_after": match config.keeps_versions {
-            true => KEEPS.to_owned(),
+            true => DELETION_DISABLED.to_owned(),
             false => go_duration(config.delete_after),
         },
         "max_versions": config.max_versions.unwrap_or(0),
         "metadata_cas_required": config.metadata_cas_required,
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = stored_config(request)?;
     if let Some(max) = max_versions(request)? {
         config.max_versions = max;

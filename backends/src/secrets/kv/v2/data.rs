@@ -2,7 +2,7 @@
 //! version.
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{KvConfigRecord, KvVersionInfo, KvVersions},
     token::ErrorKind,
     types::{
@@ -12,7 +12,7 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
-use super::{DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, place, stored_config};
+use super::{DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, secret_path, stored_config};
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind, is_negative},
@@ -27,42 +27,42 @@ use crate::{
 const CAS: Field = Field::new("cas", FieldKind::Number, "");
 
 /// The `cas` option does not match the current version.
-const MISMATCH: Refusal = Refusal::new(
+const MISMATCH: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "CAS_MISMATCH",
     "check-and-set parameter did not match the current version",
 );
 
 /// The `cas` option is required but missing.
-const REQUIRED: Refusal = Refusal::new(
+const REQUIRED: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "CAS_REQUIRED",
     "check-and-set parameter required for this call",
 );
 
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let version = request.number(&VERSION)?.unwrap_or(0);
-    show(request, "data", version, |text| {
+    read_version(request, "data", version, |text| {
         Ok(Zeroizing::new(text.to_owned()))
     })
 }
 
-pub(super) fn subkeys(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn subkeys(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let version = request.number(&VERSION)?.unwrap_or(0);
     // A depth of 0 means unlimited.
     let depth = request.number(&DEPTH)?.filter(|depth| *depth > 0);
-    show(request, "subkeys", version, |text| {
+    read_version(request, "subkeys", version, |text| {
         json::subkeys(text, depth.unwrap_or(u64::MAX))
     })
 }
 
 /// Returns a version and its metadata. For a deleted version, returns only the metadata.
-fn show(
+fn read_version(
     scope: &Scope<'_>,
     name: &str,
     version: u64,
-    shown: impl FnOnce(&str) -> Result<Zeroizing<String>, Refusal>,
-) -> Result<Reply, Refusal> {
+    body: impl FnOnce(&str) -> Result<Zeroizing<String>, RequestError>,
+) -> Result<Reply, RequestError> {
     let context = scope.context;
     let secret = VersionedSecret::load(scope)?.ok_or(NOT_FOUND)?;
     let info = secret.version(version).ok_or(NOT_FOUND)?;
@@ -77,20 +77,20 @@ fn show(
             ..Reply::json(format!("{{\"{name}\":null,\"metadata\":{metadata}}}"))
         });
     };
-    let shown = shown(text(&data)?)?;
+    let body = body(text(&data)?)?;
     let metadata = metadata.to_string();
     // Allocate once, because reallocation would leave copies of the secret in memory.
-    let parts = ["{\"", name, "\":", &shown, ",\"metadata\":", &metadata, "}"];
+    let parts = ["{\"", name, "\":", &body, ",\"metadata\":", &metadata, "}"];
     Ok(Reply::json(parts.concat()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let secret = VersionedSecret::load_or_new(request)?;
     let data = request.object(&DATA)?.unwrap_or_default();
     add_version(request, secret, data)
 }
 
-pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let context = request.context;
     let secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
     let latest = secret.version(0).ok_or(NOT_FOUND)?;
@@ -110,7 +110,7 @@ fn add_version(
     request: &mut Request<'_>,
     mut secret: VersionedSecret,
     data: &str,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, RequestError> {
     let (view, now) = (request.context.view, request.context.now);
     let config = stored_config(request)?;
     match cas(request)? {
@@ -119,7 +119,7 @@ fn add_version(
         _ => {}
     }
     if secret.is_new() {
-        place(request).add(view, &mut request.txn, request.random)?;
+        secret_path(request).add(view, &mut request.txn, request.random)?;
     }
     let record = &mut secret.record;
     record.current += 1;
@@ -132,7 +132,7 @@ fn add_version(
     };
     record.versions.push(info);
     let pruned = prune(&mut secret, &config);
-    let (key, answer) = (secret.key, secret.version_json(&info).to_string());
+    let (key, response) = (secret.key, secret.version_json(&info).to_string());
     secret.store(view, &mut request.txn, request.random)?;
     for version in pruned {
         request.txn.delete::<KvVersions>(&(key, version));
@@ -145,11 +145,11 @@ fn add_version(
     let ignored: Vec<_> = ignored.filter(|name| name != CAS.name).collect();
     Ok(Reply {
         warnings: Vec::from_iter(unsupported::warning("options", &ignored)),
-        ..Reply::json(answer)
+        ..Reply::json(response)
     })
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (view, now) = (request.context.view, request.context.now);
     if let Some(mut secret) = VersionedSecret::load(request)?
         && let Some(info) = secret.version_mut(0).filter(|info| info.is_readable(now))
@@ -162,12 +162,12 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 /// Returns stored data as a string. It was validated when it was written.
-fn text(data: &Secret<Vec<u8>>) -> Result<&str, Refusal> {
+fn text(data: &Secret<Vec<u8>>) -> Result<&str, RequestError> {
     std::str::from_utf8(data.expose())
-        .map_err(|_| Refusal::argument("data", "the stored data is not valid UTF-8"))
+        .map_err(|_| RequestError::argument("data", "the stored data is not valid UTF-8"))
 }
 
-fn cas(request: &Request<'_>) -> Result<Option<u64>, Refusal> {
+fn cas(request: &Request<'_>) -> Result<Option<u64>, RequestError> {
     let options = request.object(&OPTIONS)?.and_then(json::inner_object);
     let cas = options.and_then(|options| options.get(CAS.name).copied());
     if cas.is_some_and(is_negative) {
@@ -179,11 +179,11 @@ fn cas(request: &Request<'_>) -> Result<Option<u64>, Refusal> {
 
 /// Returns the time after which a new version is deleted: the shorter of the secret's and the
 /// mount's setting, unless the mount disables deletion.
-fn delete_after(config: &KvConfigRecord, own: Option<Ttl>) -> Option<Ttl> {
-    match (config.delete_after, own) {
+fn delete_after(config: &KvConfigRecord, secret_ttl: Option<Ttl>) -> Option<Ttl> {
+    match (config.delete_after, secret_ttl) {
         _ if config.keeps_versions => None,
-        (Some(mount), Some(own)) => Some(mount.min(own)),
-        (mount, own) => own.or(mount),
+        (Some(mount), Some(secret_ttl)) => Some(mount.min(secret_ttl)),
+        (mount, secret_ttl) => secret_ttl.or(mount),
     }
 }
 
@@ -191,17 +191,17 @@ fn delete_after(config: &KvConfigRecord, own: Option<Ttl>) -> Option<Ttl> {
 /// the mount and the secret set a limit, the greater applies.
 fn prune(secret: &mut VersionedSecret, config: &KvConfigRecord) -> Vec<u64> {
     let record = &mut secret.record;
-    let kept = record.max_versions.max(config.max_versions);
-    let kept = u64::from(kept.unwrap_or(KV_VERSIONS_DEFAULT));
-    let Some(last) = record.current.checked_sub(kept).filter(|last| *last > 0) else {
+    let limit = record.max_versions.max(config.max_versions);
+    let limit = u64::from(limit.unwrap_or(KV_VERSIONS_DEFAULT));
+    let Some(last) = record.current.checked_sub(limit).filter(|last| *last > 0) else {
         return Vec::new();
     };
-    let (gone, stay): (Vec<_>, Vec<_>) = std::mem::take(&mut record.versions)
+    let (pruned, retained): (Vec<_>, Vec<_>) = std::mem::take(&mut record.versions)
         .into_iter()
         .partition(|info| info.version <= last);
-    record.versions = stay;
-    if !gone.is_empty() {
+    record.versions = retained;
+    if !pruned.is_empty() {
         record.oldest = last + 1;
     }
-    gone.into_iter().map(|info| info.version).collect()
+    pruned.into_iter().map(|info| info.version).collect()
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, json};
-use tenure_core::{refusal::Refusal, token::ErrorKind, types::Meta};
+use tenure_core::{request_error::RequestError, token::ErrorKind, types::Meta};
 
 use super::{
     CAS_REQUIRED, CUSTOM_METADATA, DELETE_VERSION_AFTER, METADATA_CAS, METADATA_CAS_REQUIRED,
-    VersionedSecret, max_versions, place, secret::version_times, stored_config,
+    VersionedSecret, max_versions, secret::version_times, secret_path, stored_config,
 };
 use crate::{
     backend::Reply,
@@ -17,33 +17,33 @@ use crate::{
 };
 
 /// `metadata_cas` does not match the current metadata version.
-const MISMATCH: Refusal = Refusal::new(
+const MISMATCH: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "CAS_MISMATCH",
     "metadata check-and-set parameter does not match the current version",
 );
 
 /// `metadata_cas` is required but missing.
-const REQUIRED: Refusal = Refusal::new(
+const REQUIRED: RequestError = RequestError::new(
     ErrorKind::FailedPrecondition,
     "CAS_REQUIRED",
     "metadata check-and-set parameter required for this call",
 );
 
 /// Returns a secret's metadata.
-pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
     let record = &secret.record;
     let versions = record.versions.iter();
     let versions: Map<_, _> = versions
         .map(|info| (info.version.to_string(), version_times(info)))
         .collect();
-    let shown = json!({
+    let data = json!({
         "cas_required": record.cas_required,
         "created_time": time(record.created),
         "current_metadata_version": record.metadata_version,
         "current_version": record.current,
-        "custom_metadata": secret.custom(),
+        "custom_metadata": secret.custom_metadata_json(),
         "delete_version_after": go_duration(record.delete_after),
         "max_versions": record.max_versions.unwrap_or(0),
         "metadata_cas_required": record.metadata_cas_required,
@@ -51,32 +51,33 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         "updated_time": time(record.updated),
         "versions": versions,
     });
-    Ok(Reply::json(shown.to_string()))
+    Ok(Reply::json(data.to_string()))
 }
 
-pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut secret = VersionedSecret::load_or_new(request)?;
     check_cas(request, &secret)?;
-    set(request, &mut secret)?;
+    apply_settings(request, &mut secret)?;
     if request.is_given(&CUSTOM_METADATA) {
         let entries = request.map(&CUSTOM_METADATA)?.unwrap_or_default();
         let entry = |(key, value): (_, Option<String>)| Some((key, value?));
         let entries: Option<Vec<_>> = entries.into_iter().map(entry).collect();
-        let entries =
-            entries.ok_or_else(|| Refusal::argument(CUSTOM_METADATA.name, "values must be strings"))?;
-        secret.record.custom = custom(entries)?;
+        let entries = entries.ok_or_else(|| {
+            RequestError::argument(CUSTOM_METADATA.name, "values must be strings")
+        })?;
+        secret.record.custom = parse_custom_metadata(entries)?;
     }
     store(request, secret)
 }
 
-pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
     check_cas(request, &secret)?;
     // `null` resets a field. `apply_settings` handles that for the other fields.
     if request.is_null(&DELETE_VERSION_AFTER) {
         secret.record.delete_after = None;
     }
-    set(request, &mut secret)?;
+    apply_settings(request, &mut secret)?;
     if request.is_null(&CUSTOM_METADATA) {
         secret.record.custom = Meta::default();
     }
@@ -90,21 +91,21 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, Refusal> {
                 Some(value) => drop(entries.insert(key, value)),
             }
         }
-        secret.record.custom = custom(entries)?;
+        secret.record.custom = parse_custom_metadata(entries)?;
     }
     store(request, secret)
 }
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if let Some(secret) = VersionedSecret::load(request)? {
         secret.delete(&mut request.txn);
-        place(request).remove(request.context.view, &mut request.txn, request.random)?;
+        secret_path(request).remove(request.context.view, &mut request.txn, request.random)?;
     }
     Ok(Reply::default())
 }
 
 /// Checks `metadata_cas` against the current metadata version.
-fn check_cas(request: &Request<'_>, secret: &VersionedSecret) -> Result<(), Refusal> {
+fn check_cas(request: &Request<'_>, secret: &VersionedSecret) -> Result<(), RequestError> {
     let record = &secret.record;
     match request.number(&METADATA_CAS)? {
         Some(cas) if cas == record.metadata_version => Ok(()),
@@ -116,7 +117,7 @@ fn check_cas(request: &Request<'_>, secret: &VersionedSecret) -> Result<(), Refu
 }
 
 /// Applies the request's fields, except `custom_metadata`.
-fn set(request: &Request<'_>, secret: &mut VersionedSecret) -> Result<(), Refusal> {
+fn apply_settings(request: &Request<'_>, secret: &mut VersionedSecret) -> Result<(), RequestError> {
     let record = &mut secret.record;
     if let Some(max) = max_versions(request)? {
         record.max_versions = max;
@@ -133,14 +134,16 @@ fn set(request: &Request<'_>, secret: &mut VersionedSecret) -> Result<(), Refusa
     Ok(())
 }
 
-fn custom(entries: impl IntoIterator<Item = (String, String)>) -> Result<Meta, Refusal> {
-    Meta::new(entries).map_err(|error| Refusal::argument(CUSTOM_METADATA.name, error))
+fn parse_custom_metadata(
+    entries: impl IntoIterator<Item = (String, String)>,
+) -> Result<Meta, RequestError> {
+    Meta::new(entries).map_err(|error| RequestError::argument(CUSTOM_METADATA.name, error))
 }
 
-fn store(request: &mut Request<'_>, mut secret: VersionedSecret) -> Result<Reply, Refusal> {
+fn store(request: &mut Request<'_>, mut secret: VersionedSecret) -> Result<Reply, RequestError> {
     let view = request.context.view;
     if secret.is_new() {
-        place(request).add(view, &mut request.txn, request.random)?;
+        secret_path(request).add(view, &mut request.txn, request.random)?;
     }
     secret.record.updated = request.context.now;
     secret.record.metadata_version += 1;

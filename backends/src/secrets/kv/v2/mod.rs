@@ -11,16 +11,16 @@ mod secret;
 mod versions;
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{KvConfigRecord, KvConfigs},
     token::ErrorKind,
     types::limits::KV_VERSIONS_MAX,
 };
 
 use self::secret::VersionedSecret;
-use super::{list, place, scan};
+use super::{list, scan, secret_path};
 use crate::{
-    backend::{Backend, Endpoint, Kind, Verb},
+    backend::{Backend, Endpoint, MountKind, Verb},
     fields::{
         Field,
         FieldKind::{Bool, Duration, Map, Number, Numbers, Object},
@@ -31,7 +31,7 @@ use crate::{
 /// kv version 2.
 pub static V2: Backend = Backend {
     name: "kv",
-    kind: Kind::Secrets,
+    kind: MountKind::Secrets,
     version: Some(2),
     built_in: false,
     help: "Stores secrets with their version history. Each write adds a version. Deleted \
@@ -173,7 +173,7 @@ pub static V2: Backend = Backend {
             "List the paths of all secrets under a prefix, recursively.",
         ),
     ],
-    no_such_path: Refusal::new(
+    no_such_path: RequestError::new(
         ErrorKind::NotFound,
         "NOT_A_VERSIONED_PATH",
         "invalid path for kv version 2: it must start with data/, metadata/, subkeys/, \
@@ -193,7 +193,11 @@ const OPTIONS: Field = Field::new(
     "Write options. If \"cas\" is set, the write succeeds only if it equals the current \
      version; 0 requires that the secret has no version yet.",
 );
-const DEPTH: Field = Field::new("depth", Number, "Number of nesting levels to return, or 0 for all.");
+const DEPTH: Field = Field::new(
+    "depth",
+    Number,
+    "Number of nesting levels to return, or 0 for all.",
+);
 const VERSIONS: Field = Field::new("versions", Numbers, "Version numbers.").required();
 const MAX_VERSIONS: Field = Field::new(
     "max_versions",
@@ -240,18 +244,18 @@ const METADATA: &[Field] = &[
 ];
 
 /// Returns whether the secret exists, which makes a write an update.
-fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
+fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
     Ok(VersionedSecret::load(scope)?.is_some())
 }
 
 /// Returns the mount's configuration.
-fn stored_config(scope: &Scope<'_>) -> Result<KvConfigRecord, Refusal> {
+fn stored_config(scope: &Scope<'_>) -> Result<KvConfigRecord, RequestError> {
     let row = scope.context.view.get::<KvConfigs>(&scope.mount.id)?;
     Ok(row.map(|row| row.value).unwrap_or_default())
 }
 
 /// Returns the `max_versions` field, if present. `Some(None)` resets it.
-fn max_versions(request: &Request<'_>) -> Result<Option<Option<u32>>, Refusal> {
+fn max_versions(request: &Request<'_>) -> Result<Option<Option<u32>>, RequestError> {
     let Some(max) = request.number(&MAX_VERSIONS)? else {
         return Ok(None);
     };
@@ -260,7 +264,7 @@ fn max_versions(request: &Request<'_>) -> Result<Option<Option<u32>>, Refusal> {
         Ok(max) if max <= KV_VERSIONS_MAX => Ok(Some(Some(max))),
         _ => {
             let problem = format!("must be at most {KV_VERSIONS_MAX}");
-            Err(Refusal::argument(MAX_VERSIONS.name, problem))
+            Err(RequestError::argument(MAX_VERSIONS.name, problem))
         }
     }
 }

@@ -11,20 +11,20 @@ use tenure_core::{
     types::{Meta, Secret, UnixMillis},
 };
 
-use super::place;
+use super::secret_path;
 use crate::{json::time, request::Scope};
 
 /// A secret's metadata, without the data of its versions.
 pub(super) struct VersionedSecret {
     pub(super) key: SecretKey,
     pub(super) record: KvMetadataRecord,
-    from: From,
+    origin: Origin,
 }
 
 /// Where the secret is currently stored.
-enum From {
+enum Origin {
     /// The secret is not stored yet.
-    Nowhere,
+    New,
     /// In a row that kv version 1 wrote.
     Version1,
     /// In a metadata row with this create revision.
@@ -34,12 +34,12 @@ enum From {
 impl VersionedSecret {
     /// Returns the secret at the request's path, if it exists.
     pub(super) fn load(scope: &Scope<'_>) -> Result<Option<Self>, ReadError> {
-        let (view, key) = (scope.context.view, place(scope).key());
+        let (view, key) = (scope.context.view, secret_path(scope).key());
         if let Some(row) = view.get::<KvMetadatas>(&key)? {
             return Ok(Some(Self {
                 key,
                 record: row.value,
-                from: From::Row(row.create_revision),
+                origin: Origin::Row(row.create_revision),
             }));
         }
         let Some(row) = view.get::<Secrets>(&key)? else {
@@ -53,13 +53,13 @@ impl VersionedSecret {
             deletion: None,
             destroyed: false,
         });
-        secret.from = From::Version1;
+        secret.origin = Origin::Version1;
         Ok(Some(secret))
     }
 
     /// Returns the secret at the request's path, or a new one.
     pub(super) fn load_or_new(scope: &Scope<'_>) -> Result<Self, ReadError> {
-        let new = || Self::new(place(scope).key(), scope.context.now);
+        let new = || Self::new(secret_path(scope).key(), scope.context.now);
         Ok(Self::load(scope)?.unwrap_or_else(new))
     }
 
@@ -79,13 +79,13 @@ impl VersionedSecret {
                 metadata_version: 0,
                 metadata_cas_required: false,
             },
-            from: From::Nowhere,
+            origin: Origin::New,
         }
     }
 
     /// Returns whether the secret is not stored yet.
     pub(super) fn is_new(&self) -> bool {
-        matches!(self.from, From::Nowhere)
+        matches!(self.origin, Origin::New)
     }
 
     /// Returns the version with this number, or the latest for 0.
@@ -114,7 +114,7 @@ impl VersionedSecret {
         view: &View<'_>,
         version: u64,
     ) -> Result<Option<Secret<Vec<u8>>>, ReadError> {
-        if matches!(self.from, From::Version1) {
+        if matches!(self.origin, Origin::Version1) {
             let row = view.get::<Secrets>(&self.key)?;
             return Ok(row.map(|row| row.value.data));
         }
@@ -131,15 +131,15 @@ impl VersionedSecret {
         random: &mut dyn Random,
     ) -> Result<(), NameError> {
         let barrier = view.barrier();
-        let create_revision = match self.from {
-            From::Row(create_revision) => create_revision,
-            From::Nowhere => {
+        let create_revision = match self.origin {
+            Origin::Row(create_revision) => create_revision,
+            Origin::New => {
                 return Ok(txn.insert::<KvMetadatas>(barrier, &self.key, &self.record, random)?);
             }
-            From::Version1 => {
-                let kept = self.version(1).is_some_and(|info| !info.destroyed);
+            Origin::Version1 => {
+                let is_retained = self.version(1).is_some_and(|info| !info.destroyed);
                 if let Some(data) = self.data(view, 1)?
-                    && kept
+                    && is_retained
                 {
                     txn.insert::<KvVersions>(barrier, &(self.key, 1), &data, random)?;
                 }
@@ -166,7 +166,7 @@ impl VersionedSecret {
     }
 
     /// Returns the custom metadata as it appears in responses.
-    pub(super) fn custom(&self) -> Value {
+    pub(super) fn custom_metadata_json(&self) -> Value {
         match self.record.custom.is_empty() {
             true => Value::Null,
             false => {
@@ -179,12 +179,12 @@ impl VersionedSecret {
 
     /// Returns a version's metadata as it appears in responses.
     pub(super) fn version_json(&self, info: &KvVersionInfo) -> Value {
-        let mut shown = version_times(info);
-        if let Some(fields) = shown.as_object_mut() {
-            fields.insert("custom_metadata".into(), self.custom());
+        let mut metadata = version_times(info);
+        if let Some(fields) = metadata.as_object_mut() {
+            fields.insert("custom_metadata".into(), self.custom_metadata_json());
             fields.insert("version".into(), json!(info.version));
         }
-        shown
+        metadata
     }
 }
 

@@ -2,7 +2,7 @@
 //! versions are ignored, and a destroyed version stays destroyed.
 
 use tenure_core::{
-    refusal::Refusal,
+    request_error::RequestError,
     state::{KvVersionInfo, KvVersions},
     types::{UnixMillis, limits::KV_VERSIONS_MAX},
 };
@@ -10,8 +10,8 @@ use tenure_core::{
 use super::{VERSIONS, VersionedSecret};
 use crate::{backend::Reply, request::Request};
 
-pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    change(request, |version, now| {
+pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    update_versions(request, |version, now| {
         let is_readable = version.is_readable(now);
         if is_readable {
             version.deletion = Some(now);
@@ -20,28 +20,28 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-pub(super) fn undelete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    change(request, |version, _| version.deletion.take().is_some())
+pub(super) fn undelete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    update_versions(request, |version, _| version.deletion.take().is_some())
 }
 
-pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    change(request, |version, _| {
+pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    update_versions(request, |version, _| {
         version.destroyed = true;
         true
     })
 }
 
 /// Applies `change` to each requested version. `change` returns whether it modified the version.
-fn change(
+fn update_versions(
     request: &mut Request<'_>,
     change: fn(&mut KvVersionInfo, UnixMillis) -> bool,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, RequestError> {
     let numbers = numbers(request)?;
     let (view, now) = (request.context.view, request.context.now);
     let Some(mut secret) = VersionedSecret::load(request)? else {
         return Ok(Reply::default());
     };
-    let (mut changed, mut gone) = (false, Vec::new());
+    let (mut changed, mut destroyed) = (false, Vec::new());
     for number in numbers.into_iter().filter(|number| *number > 0) {
         let version = secret.version_mut(number);
         let Some(version) = version.filter(|version| !version.destroyed) else {
@@ -49,14 +49,14 @@ fn change(
         };
         changed |= change(version, now);
         if version.destroyed {
-            gone.push(number);
+            destroyed.push(number);
         }
     }
     if changed {
         secret.record.updated = now;
         let key = secret.key;
         secret.store(view, &mut request.txn, request.random)?;
-        for number in gone {
+        for number in destroyed {
             request.txn.delete::<KvVersions>(&(key, number));
         }
     }
@@ -64,14 +64,14 @@ fn change(
 }
 
 /// Returns the requested version numbers, without duplicates.
-fn numbers(request: &Request<'_>) -> Result<Vec<u64>, Refusal> {
+fn numbers(request: &Request<'_>) -> Result<Vec<u64>, RequestError> {
     let mut numbers = request.numbers(&VERSIONS)?.unwrap_or_default();
     numbers.sort_unstable();
     numbers.dedup();
-    let wrong = |problem| Err(Refusal::argument(VERSIONS.name, problem));
+    let invalid = |problem| Err(RequestError::argument(VERSIONS.name, problem));
     match numbers.len() {
-        0 => wrong("must contain at least one version"),
-        many if many > KV_VERSIONS_MAX as usize => wrong("too many versions"),
+        0 => invalid("must contain at least one version"),
+        many if many > KV_VERSIONS_MAX as usize => invalid("too many versions"),
         _ => Ok(numbers),
     }
 }

@@ -3,8 +3,8 @@
 use super::*;
 
 #[test]
-fn keys_of_all_types_do_what_they_say() {
-    let mut world = world(1);
+fn key_types_support_their_advertised_operations() {
+    let mut world = cluster(1);
     // Skip the larger RSA keys, which take seconds to generate and differ only in size.
     for key_type in crate::secrets::transit::key_type::TYPES {
         if ["rsa-3072", "rsa-4096"].contains(&key_type) {
@@ -13,24 +13,24 @@ fn keys_of_all_types_do_what_they_say() {
         let path = format!("t/keys/{key_type}");
         let key_size = if key_type == "hmac" { 64 } else { 0 };
         let new = json!({"type": key_type, "key_size": key_size});
-        let made = world.write(&path, new).unwrap();
-        assert_eq!(made, world.read(&path).unwrap());
-        assert_eq!(made["type"], key_type);
+        let key = world.write(&path, new).unwrap();
+        assert_eq!(key, world.read(&path).unwrap());
+        assert_eq!(key["type"], key_type);
         let encrypts = world.write(
             &format!("t/encrypt/{key_type}"),
             json!({"plaintext": HELLO}),
         );
-        assert_eq!(made["supports_encryption"], encrypts.is_ok(), "{key_type}");
-        if let Ok(sealed) = encrypts {
-            let sealed = text(&sealed, "ciphertext");
-            assert_eq!(decrypt(&mut world, key_type, &sealed), HELLO);
+        assert_eq!(key["supports_encryption"], encrypts.is_ok(), "{key_type}");
+        if let Ok(encrypted) = encrypts {
+            let encrypted = text(&encrypted, "ciphertext");
+            assert_eq!(decrypt(&mut world, key_type, &encrypted), HELLO);
         }
         let signed = world.write(&format!("t/sign/{key_type}"), json!({"input": HELLO}));
-        assert_eq!(made["supports_signing"], signed.is_ok(), "{key_type}");
+        assert_eq!(key["supports_signing"], signed.is_ok(), "{key_type}");
         let Ok(signed) = signed else { continue };
         for (input, valid) in [(HELLO, true), ("aGVsbG9v", false)] {
-            let shown = json!({"input": input, "signature": signed["signature"]});
-            let verified = world.write(&format!("t/verify/{key_type}"), shown);
+            let request = json!({"input": input, "signature": signed["signature"]});
+            let verified = world.write(&format!("t/verify/{key_type}"), request);
             assert_eq!(verified.unwrap(), json!({"valid": valid}), "{key_type}");
         }
     }
@@ -43,20 +43,20 @@ fn keys_of_all_types_do_what_they_say() {
 }
 
 #[test]
-fn old_versions_read_until_they_may_not() {
-    let mut world = world(2);
+fn old_versions_decrypt_until_disallowed() {
+    let mut world = cluster(2);
     world.write("t/keys/k", json!({})).unwrap();
-    let made: Vec<_> = (1..=3)
+    let ciphertexts: Vec<_> = (1..=3)
         .map(|version| {
-            let made = encrypt(&mut world, "k");
-            assert!(made.starts_with(&format!("vault:v{version}:")));
+            let ciphertexts = encrypt(&mut world, "k");
+            assert!(ciphertexts.starts_with(&format!("vault:v{version}:")));
             world.write("t/keys/k/rotate", json!({})).unwrap();
-            made
+            ciphertexts
         })
         .collect();
     let configure = |world: &mut TestCluster, config: Value| {
         let changed = world.write("t/keys/k/config", config);
-        changed.err().map(|refusal| refusal.to_string())
+        changed.err().map(|error| error.to_string())
     };
     let trim = |world: &mut TestCluster, version: u32| {
         let trimmed = world.write("t/keys/k/trim", json!({"min_available_version": version}));
@@ -67,13 +67,13 @@ fn old_versions_read_until_they_may_not() {
         configure(&mut world, json!({"min_decryption_version": 2})),
         None
     );
-    assert!(decrypt(&mut world, "k", &made[0]).contains("too old"));
+    assert!(decrypt(&mut world, "k", &ciphertexts[0]).contains("too old"));
     let unreadable = json!({"plaintext": HELLO, "key_version": 1});
     assert_eq!(
         reason(world.write("t/encrypt/k", unreadable)),
         "INVALID_ARGUMENT"
     );
-    assert_eq!(decrypt(&mut world, "k", &made[1]), HELLO);
+    assert_eq!(decrypt(&mut world, "k", &ciphertexts[1]), HELLO);
     assert!(configure(&mut world, json!({"min_encryption_version": 1})).is_some());
 
     // Versions that may still be used cannot be trimmed.
@@ -86,8 +86,8 @@ fn old_versions_read_until_they_may_not() {
     assert_eq!(trim(&mut world, 2), "OK");
     assert_eq!(trim(&mut world, 1), "INVALID_ARGUMENT");
     assert!(configure(&mut world, json!({"min_decryption_version": 1})).is_some());
-    assert_eq!(decrypt(&mut world, "k", &made[1]), HELLO);
-    let again = world.write("t/rewrap/k", json!({"ciphertext": made[1]}));
+    assert_eq!(decrypt(&mut world, "k", &ciphertexts[1]), HELLO);
+    let again = world.write("t/rewrap/k", json!({"ciphertext": ciphertexts[1]}));
     let again = text(&again.unwrap(), "ciphertext");
     assert!(again.starts_with("vault:v4:"));
     assert_eq!(decrypt(&mut world, "k", &again), HELLO);
@@ -105,8 +105,8 @@ fn old_versions_read_until_they_may_not() {
 
 /// This is what allows a standby to serve these endpoints.
 #[test]
-fn what_uses_a_key_writes_nothing() {
-    let mut world = world(3);
+fn crypto_endpoints_write_nothing() {
+    let mut world = cluster(3);
     world.write("t/keys/k", json!({})).unwrap();
     world
         .write("t/keys/s", json!({"type": "rsa-2048"}))
@@ -117,11 +117,11 @@ fn what_uses_a_key_writes_nothing() {
     let body = json!({
         "plaintext": HELLO, "input": HELLO, "ciphertext": ciphertext, "signature": signature["signature"],
     });
-    let mut asked = Vec::new();
+    let mut paths = Vec::new();
     for endpoint in BACKEND
         .endpoints
         .iter()
-        .filter(|endpoint| endpoint.anywhere)
+        .filter(|endpoint| endpoint.runs_on_standby)
     {
         let key = match endpoint.path {
             path if path.starts_with("sign") || path.starts_with("verify") => "s",
@@ -136,16 +136,19 @@ fn what_uses_a_key_writes_nothing() {
             .replace("{source}", "all");
         let path = path.replace("{bytes}", "8");
         let done = world.write(&format!("t/{path}"), body.clone());
-        done.unwrap_or_else(|refusal| panic!("{path}: {refusal}"));
-        assert!(*world.store.records() == before, "{path} modified the store");
-        asked.push(path);
+        done.unwrap_or_else(|error| panic!("{path}: {error}"));
+        assert!(
+            *world.store.records() == before,
+            "{path} modified the store"
+        );
+        paths.push(path);
     }
-    assert_eq!(asked.len(), 15);
+    assert_eq!(paths.len(), 15);
 }
 
 #[test]
-fn keys_are_rotated_by_themselves_when_they_are_due() {
-    let mut world = world(4);
+fn keys_rotate_automatically_when_due() {
+    let mut world = cluster(4);
     let names = ["a", "b", "c", "d", "often"];
     for name in names {
         let period = if name == "often" { "1h" } else { "2h" };
@@ -161,12 +164,12 @@ fn keys_are_rotated_by_themselves_when_they_are_due() {
         ["a", "b", "c", "d", "often", "never"].map(|name| encrypt(world, name)[7..8].to_owned())
     };
     assert_eq!(versions(&mut world).concat(), "111111");
-    world.pass(3_599);
+    world.advance_seconds(3_599);
     assert_eq!(versions(&mut world).concat(), "111111");
-    world.pass(1);
+    world.advance_seconds(1);
     assert!(encrypt(&mut world, "often").starts_with("vault:v1:"));
     assert_eq!(versions(&mut world).concat(), "111121");
-    world.pass(3_600);
+    world.advance_seconds(3_600);
     assert_eq!(versions(&mut world).concat(), "222131");
     // Keys that are rotated in the same transaction get different material.
     let key = |world: &mut TestCluster, name: &str| {
@@ -177,8 +180,8 @@ fn keys_are_rotated_by_themselves_when_they_are_due() {
 }
 
 #[test]
-fn only_what_may_leave_is_exported() {
-    let mut world = world(5);
+fn export_requires_exportable_key() {
+    let mut world = cluster(5);
     world
         .write("t/keys/k", json!({"type": "ecdsa-p256"}))
         .unwrap();

@@ -2,7 +2,7 @@
 
 mod keys;
 mod openbao;
-mod texts;
+mod operations;
 
 use crate::{secrets::transit::BACKEND, testing::*};
 
@@ -10,28 +10,28 @@ use crate::{secrets::transit::BACKEND, testing::*};
 const HELLO: &str = "aGVsbG8=";
 
 /// Returns a cluster with transit mounted at `t`.
-fn world(seed: u64) -> TestCluster {
-    let mut world = TestCluster::new(seed);
-    world.mount("t", &BACKEND);
-    world
+fn cluster(seed: u64) -> TestCluster {
+    let mut cluster = TestCluster::new(seed);
+    cluster.mount("t", &BACKEND);
+    cluster
 }
 
 fn text(value: &Value, field: &str) -> String {
     value[field].as_str().unwrap().to_owned()
 }
 
-fn encrypt(world: &mut TestCluster, key: &str) -> String {
-    let sealed = world.write(&format!("t/encrypt/{key}"), json!({"plaintext": HELLO}));
-    text(&sealed.unwrap(), "ciphertext")
+fn encrypt(cluster: &mut TestCluster, key: &str) -> String {
+    let encrypted = cluster.write(&format!("t/encrypt/{key}"), json!({"plaintext": HELLO}));
+    text(&encrypted.unwrap(), "ciphertext")
 }
 
-fn decrypt(world: &mut TestCluster, key: &str, ciphertext: &str) -> String {
-    let opened = world.write(
+fn decrypt(cluster: &mut TestCluster, key: &str, ciphertext: &str) -> String {
+    let decrypted = cluster.write(
         &format!("t/decrypt/{key}"),
         json!({"ciphertext": ciphertext}),
     );
-    match opened {
-        Ok(opened) => text(&opened, "plaintext"),
-        Err(refusal) => refusal.to_string(),
+    match decrypted {
+        Ok(decrypted) => text(&decrypted, "plaintext"),
+        Err(error) => error.to_string(),
     }
 }

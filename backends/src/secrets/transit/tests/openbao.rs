@@ -6,40 +6,41 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use super::*;
 
 #[test]
-fn what_openbao_made_is_read_here() {
-    let made: Vec<Value> = serde_json::from_str(include_str!("openbao.json")).unwrap();
-    assert_eq!(made.len(), 13);
-    let mut world = world(1);
-    for made in made {
-        let name = text(&made, "key");
-        let backup = json!({ "backup": made["backup"] });
+fn openbao_backups_and_outputs_are_compatible() {
+    let fixture: Vec<Value> = serde_json::from_str(include_str!("openbao.json")).unwrap();
+    assert_eq!(fixture.len(), 13);
+    let mut world = cluster(1);
+    for fixture in fixture {
+        let name = text(&fixture, "key");
+        let backup = json!({ "backup": fixture["backup"] });
         world.write(&format!("t/restore/{name}"), backup).unwrap();
-        for check in made["checks"].as_array().unwrap() {
+        for check in fixture["checks"].as_array().unwrap() {
             // The operation, optionally followed by `|` and a path suffix after the key name.
-            let done = check[0].as_str().unwrap();
-            let path = match done.split_once('|') {
-                Some((verb, behind)) => format!("t/{verb}/{name}{behind}"),
-                None if done == "config" => format!("t/keys/{name}/config"),
-                None => format!("t/{done}/{name}"),
+            let operation = check[0].as_str().unwrap();
+            let path = match operation.split_once('|') {
+                Some((verb, suffix)) => format!("t/{verb}/{name}{suffix}"),
+                None if operation == "config" => format!("t/keys/{name}/config"),
+                None => format!("t/{operation}/{name}"),
             };
-            let answer = world.write(&path, check[1].clone());
-            let answer = answer.unwrap_or_else(|refusal| panic!("{path}: {refusal}"));
+            let response = world.write(&path, check[1].clone());
+            let response = response.unwrap_or_else(|error| panic!("{path}: {error}"));
             if !check[2].is_null() {
-                assert_eq!(answer, check[2], "{path} {}", check[1]);
+                assert_eq!(response, check[2], "{path} {}", check[1]);
             }
         }
     }
 }
 
 #[test]
-fn a_backup_is_the_key_with_all_its_versions() {
-    let mut world = world(2);
+fn backup_restores_all_versions() {
+    let mut world = cluster(2);
     for key_type in ["aes256-gcm96", "ecdsa-p521", "ed25519", "rsa-2048", "hmac"] {
-        let mut may = json!({"type": key_type, "exportable": true, "allow_plaintext_backup": true});
+        let mut options =
+            json!({"type": key_type, "exportable": true, "allow_plaintext_backup": true});
         if key_type == "hmac" {
-            may["key_size"] = 32.into();
+            options["key_size"] = 32.into();
         }
-        world.write(&format!("t/keys/{key_type}"), may).unwrap();
+        world.write(&format!("t/keys/{key_type}"), options).unwrap();
         if key_type != "rsa-2048" {
             let rotated = world.write(&format!("t/keys/{key_type}/rotate"), json!({}));
             rotated.unwrap();
@@ -63,12 +64,12 @@ fn a_backup_is_the_key_with_all_its_versions() {
 }
 
 #[test]
-fn what_is_no_backup_is_refused() {
-    let mut world = world(3);
-    let may = json!({"type": "ecdsa-p256", "exportable": true, "allow_plaintext_backup": true});
-    world.write("t/keys/a", may).unwrap();
+fn invalid_backup_is_rejected() {
+    let mut world = cluster(3);
+    let options = json!({"type": "ecdsa-p256", "exportable": true, "allow_plaintext_backup": true});
+    world.write("t/keys/a", options).unwrap();
     let backup = text(&world.read("t/backup/a").unwrap(), "backup");
-    let whole = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
+    let backup_json = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
     let digits = "9".repeat(500_000);
     for (from, to) in [
         ("{\"policy\"", "{\"polity\""),
@@ -84,8 +85,8 @@ fn what_is_no_backup_is_refused() {
         ("\"ec_d\"", "\"ec_e\""),
         ("\"vault:", "\"vault:"),
     ] {
-        let other = whole.replacen(from, to, 1);
-        let changed = other != whole;
+        let other = backup_json.replacen(from, to, 1);
+        let changed = other != backup_json;
         let other = STANDARD.encode(&other);
         let restored = world.write("t/restore/b", json!({ "backup": other }));
         assert_eq!(reason(restored) == "OK", !changed, "{from} {to:.40}");
@@ -98,10 +99,10 @@ fn what_is_no_backup_is_refused() {
 
 /// OpenBao expects the archive to exclude trimmed versions.
 #[test]
-fn a_backup_of_a_trimmed_key_says_where_its_archive_begins() {
-    let mut world = world(4);
-    let may = json!({"exportable": true, "allow_plaintext_backup": true});
-    world.write("t/keys/a", may).unwrap();
+fn backup_of_trimmed_key_records_archive_start() {
+    let mut world = cluster(4);
+    let options = json!({"exportable": true, "allow_plaintext_backup": true});
+    world.write("t/keys/a", options).unwrap();
     for _ in 0..3 {
         world.write("t/keys/a/rotate", json!({})).unwrap();
     }
@@ -109,18 +110,18 @@ fn a_backup_of_a_trimmed_key_says_where_its_archive_begins() {
     world.write("t/keys/a/config", versions).unwrap();
     let trim = json!({"min_available_version": 3});
     world.write("t/keys/a/trim", trim).unwrap();
-    let sealed = encrypt(&mut world, "a");
+    let encrypted = encrypt(&mut world, "a");
     let backup = text(&world.read("t/backup/a").unwrap(), "backup");
-    let whole = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
+    let backup_json = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
     assert!(
-        whole.contains(r#""archive_version":2,"archive_min_version":3,"#),
-        "{whole}"
+        backup_json.contains(r#""archive_version":2,"archive_min_version":3,"#),
+        "{backup_json}"
     );
     let restored = world.write("t/restore/b", json!({ "backup": backup }));
     restored.unwrap();
-    assert_eq!(decrypt(&mut world, "b", &sealed), HELLO);
+    assert_eq!(decrypt(&mut world, "b", &encrypted), HELLO);
     // A key with an invalid name could never be deleted.
-    let named = STANDARD.encode(whole.replace(r#""name":"a""#, r#""name":"..""#));
+    let named = STANDARD.encode(backup_json.replace(r#""name":"a""#, r#""name":"..""#));
     assert_eq!(
         reason(world.write("t/restore", json!({ "backup": named }))),
         "INVALID_ARGUMENT"
@@ -130,13 +131,13 @@ fn a_backup_of_a_trimmed_key_says_where_its_archive_begins() {
 /// The oldest keys have no HMAC key. An empty key is rejected, because anyone could forge its
 /// HMACs.
 #[test]
-fn a_version_without_a_key_for_hmac_makes_none() {
-    let mut world = world(5);
-    let may = json!({"exportable": true, "allow_plaintext_backup": true});
-    world.write("t/keys/a", may).unwrap();
+fn version_without_hmac_key_rejects_hmac() {
+    let mut world = cluster(5);
+    let options = json!({"exportable": true, "allow_plaintext_backup": true});
+    world.write("t/keys/a", options).unwrap();
     let backup = text(&world.read("t/backup/a").unwrap(), "backup");
-    let whole = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
-    let (before, rest) = whole.split_once(r#""hmac_key":""#).unwrap();
+    let backup_json = String::from_utf8(crate::json::base64(&backup).unwrap()).unwrap();
+    let (before, rest) = backup_json.split_once(r#""hmac_key":""#).unwrap();
     let (_, after) = rest.split_once('"').unwrap();
     let old = STANDARD.encode(format!(r#"{before}"hmac_key":null{after}"#));
     world

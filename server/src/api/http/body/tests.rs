@@ -10,24 +10,24 @@ fn fields(body: &str) -> Fields {
 }
 
 fn form(body: &str) -> Result<Fields, Error> {
-    let kind = HeaderValue::from_static("application/x-www-form-urlencoded; charset=utf-8");
-    super::fields(Some(&kind), body.as_bytes())
+    let content_type = HeaderValue::from_static("application/x-www-form-urlencoded; charset=utf-8");
+    super::fields(Some(&content_type), body.as_bytes())
 }
 
 #[test]
-fn nothing_is_an_empty_object_and_only_an_object_is_a_body() {
+fn body_must_be_empty_or_an_object() {
     for body in ["", "  \n", "null", " null ", "{}"] {
         assert!(fields(body).unused().next().is_none(), "{body}");
     }
     for body in ["[]", "[{}]", "1", "\"a\"", "true", "{}{}", "{\"a\":", "x"] {
-        let read = super::fields(None, body.as_bytes());
-        assert!(read.is_err(), "{body}");
+        let parsed = super::fields(None, body.as_bytes());
+        assert!(parsed.is_err(), "{body}");
     }
 }
 
 #[test]
-fn durations_are_seconds_or_text() {
-    for (body, wanted) in [
+fn durations_accept_seconds_or_strings() {
+    for (body, expected) in [
         ("60", 60),
         ("\"60\"", 60),
         ("\"60s\"", 60),
@@ -36,13 +36,13 @@ fn durations_are_seconds_or_text() {
         ("\"20m\"", 1200),
         ("0", 0),
     ] {
-        let read = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
-        let seconds = read.ok().flatten().map(|ttl| ttl.seconds);
-        assert_eq!(seconds, Some(wanted), "{body}");
+        let parsed = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
+        let seconds = parsed.ok().flatten().map(|ttl| ttl.seconds);
+        assert_eq!(seconds, Some(expected), "{body}");
     }
     for body in ["null", "\"\""] {
-        let read = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
-        assert!(matches!(read, Ok(None)), "{body}");
+        let parsed = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
+        assert!(matches!(parsed, Ok(None)), "{body}");
     }
     for body in [
         "-5",
@@ -56,13 +56,13 @@ fn durations_are_seconds_or_text() {
         "\"1h90\"",
         "99999999999999999999",
     ] {
-        let read = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
-        assert!(read.is_err(), "{body}");
+        let parsed = fields(&format!("{{\"ttl\":{body}}}")).duration("ttl");
+        assert!(parsed.is_err(), "{body}");
     }
 }
 
 #[test]
-fn types_are_taken_with_lenience() {
+fn field_types_are_coerced() {
     let mut all = fields(
         r#"{"n":"7","m":7,"big":12345678901234567890123,"b":"true","c":false,"one":"a,b",
             "many":["a",1],"map":{"a":1,"b":true,"c":"x","d":12345678901234567890123},"bad":[[]]}"#,
@@ -101,14 +101,14 @@ fn types_are_taken_with_lenience() {
 }
 
 #[test]
-fn forms_are_read_and_json_that_says_form_is_json() {
-    let mut read = form("a=1&b=x%20y&c=p+q&d=1&d=2&e").ok().unwrap();
-    assert_eq!(read.count("a").ok().flatten(), Some(1));
-    assert_eq!(read.text("b").ok().as_deref(), Some("x y"));
-    assert_eq!(read.text("c").ok().as_deref(), Some("p q"));
-    assert_eq!(read.texts("d").unwrap_or_default(), ["1", "2"]);
-    assert_eq!(read.text("e").ok().as_deref(), Some(""));
-    assert!(read.unused().next().is_none());
+fn forms_are_parsed_and_mislabeled_json_is_detected() {
+    let mut parsed = form("a=1&b=x%20y&c=p+q&d=1&d=2&e").ok().unwrap();
+    assert_eq!(parsed.count("a").ok().flatten(), Some(1));
+    assert_eq!(parsed.text("b").ok().as_deref(), Some("x y"));
+    assert_eq!(parsed.text("c").ok().as_deref(), Some("p q"));
+    assert_eq!(parsed.texts("d").unwrap_or_default(), ["1", "2"]);
+    assert_eq!(parsed.text("e").ok().as_deref(), Some(""));
+    assert!(parsed.unused().next().is_none());
     let mut json = form(r#" {"a": "1=2&3"}"#).ok().unwrap();
     assert_eq!(json.text("a").ok().as_deref(), Some("1=2&3"));
     assert!(form("a=%zz").is_err());
@@ -117,42 +117,42 @@ fn forms_are_read_and_json_that_says_form_is_json() {
 
 #[test]
 fn queries_are_bounded() {
-    let query = Pairs::of_query("list=true&token=hvs.a%2Bb&list=false")
+    let query = QueryParams::from_query("list=true&token=hvs.a%2Bb&list=false")
         .ok()
         .unwrap();
     assert!(query.is_true("list"));
     assert_eq!(query.get("token"), Some("hvs.a+b"));
     assert!(!query.is_true("absent"));
-    assert!(Pairs::of_query(&"a".repeat(HTTP_QUERY_BYTES_MAX)).is_ok());
-    assert!(Pairs::of_query(&"a".repeat(HTTP_QUERY_BYTES_MAX + 1)).is_err());
-    assert!(Pairs::of_query(&"a&".repeat(HTTP_QUERY_PAIRS_MAX)).is_ok());
-    assert!(Pairs::of_query(&"a&".repeat(HTTP_QUERY_PAIRS_MAX + 1)).is_err());
+    assert!(QueryParams::from_query(&"a".repeat(HTTP_QUERY_BYTES_MAX)).is_ok());
+    assert!(QueryParams::from_query(&"a".repeat(HTTP_QUERY_BYTES_MAX + 1)).is_err());
+    assert!(QueryParams::from_query(&"a&".repeat(HTTP_QUERY_PAIRS_MAX)).is_ok());
+    assert!(QueryParams::from_query(&"a&".repeat(HTTP_QUERY_PAIRS_MAX + 1)).is_err());
 }
 
 #[test]
-fn a_body_as_json_text_is_the_very_bytes_unless_it_is_a_form() {
-    let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
-    for (kind, body, wanted) in [
+fn json_text_is_unchanged_unless_the_body_is_a_form() {
+    let content_type = HeaderValue::from_static("application/x-www-form-urlencoded");
+    for (content_type, body, expected) in [
         (None, "", ""),
         (None, " null\n", ""),
         (None, r#"{"n":1.10,"n":2}"#, r#"{"n":1.10,"n":2}"#),
         (None, "[", "["),
-        (Some(&kind), r#"{"a": 1}"#, r#"{"a": 1}"#),
+        (Some(&content_type), r#"{"a": 1}"#, r#"{"a": 1}"#),
         (
-            Some(&kind),
+            Some(&content_type),
             "a=1&b=x%20y&a=2",
             r#"{"a":["1","2"],"b":"x y"}"#,
         ),
     ] {
-        let read = json_text(kind, &Bytes::from(body)).ok().unwrap();
-        assert_eq!(read, wanted);
+        let parsed = json_text(content_type, &Bytes::from(body)).ok().unwrap();
+        assert_eq!(parsed, expected);
     }
-    assert!(json_text(Some(&kind), &Bytes::from("a=%zz")).is_err());
+    assert!(json_text(Some(&content_type), &Bytes::from("a=%zz")).is_err());
 }
 
 #[test]
-fn a_part_of_a_list_is_asked_for_as_with_vault() {
-    for (query, wanted) in [
+fn after_and_limit_are_parsed_as_in_vault() {
+    for (query, expected) in [
         ("", Some((None, None))),
         ("after=&limit=", Some((None, None))),
         ("after=b%2F&limit=2", Some((Some("b/"), Some(2)))),
@@ -162,17 +162,19 @@ fn a_part_of_a_list_is_asked_for_as_with_vault() {
         ("limit=x", None),
         ("limit=1.5", None),
     ] {
-        let part = Pairs::of_query(query).and_then(|query| query.window()).ok();
-        let read = part
+        let window = QueryParams::from_query(query)
+            .and_then(|query| query.window())
+            .ok();
+        let parsed = window
             .as_ref()
-            .map(|part| (part.after.as_deref(), part.limit));
-        assert_eq!(read, wanted, "{query}");
+            .map(|window| (window.after.as_deref(), window.limit));
+        assert_eq!(parsed, expected, "{query}");
     }
 }
 
 #[test]
-fn whole_numbers_may_be_written_with_a_point() {
-    for (body, wanted) in [
+fn integers_may_have_a_zero_fraction() {
+    for (body, expected) in [
         ("100", Some(100)),
         ("100.0", Some(100)),
         ("\"7\"", Some(7)),
@@ -181,7 +183,7 @@ fn whole_numbers_may_be_written_with_a_point() {
         ("1e2", None),
         ("\"x\"", None),
     ] {
-        let read = fields(&format!("{{\"n\":{body}}}")).integer("n");
-        assert_eq!(read.ok().flatten(), wanted, "{body}");
+        let parsed = fields(&format!("{{\"n\":{body}}}")).integer("n");
+        assert_eq!(parsed.ok().flatten(), expected, "{body}");
     }
 }

@@ -1,7 +1,7 @@
 //! Checks every request field that Vault and OpenBao document against `openapi_fields.txt`.
 
 use serde_json::{Value, json};
-use tenure_backends::{ALL, Backend, Kind, Verb};
+use tenure_backends::{ALL, Backend, MountKind, Verb};
 
 use super::*;
 
@@ -11,25 +11,25 @@ const VALUE: &str = "other";
 const LEASE_ID: &str = "a/2lhnfM1tfFDMEutaKuMBSUBK";
 
 /// The mount path of each backend in the table, with its kind, type and version.
-const MOUNTS: [(&str, Kind, &str, Option<u32>); 13] = [
-    ("auth/approle/", Kind::Auth, "approle", None),
-    ("auth/aws/", Kind::Auth, "aws", None),
-    ("auth/github/", Kind::Auth, "github", None),
-    ("auth/kubernetes/", Kind::Auth, "kubernetes", None),
-    ("auth/userpass/", Kind::Auth, "userpass", None),
-    ("aws/", Kind::Secrets, "aws", None),
-    ("cubbyhole/", Kind::Secrets, "cubbyhole", None),
-    ("identity/", Kind::Secrets, "identity", None),
-    ("kv1/", Kind::Secrets, "kv", Some(1)),
-    ("kv2/", Kind::Secrets, "kv", Some(2)),
+const MOUNTS: [(&str, MountKind, &str, Option<u32>); 13] = [
+    ("auth/approle/", MountKind::Auth, "approle", None),
+    ("auth/aws/", MountKind::Auth, "aws", None),
+    ("auth/github/", MountKind::Auth, "github", None),
+    ("auth/kubernetes/", MountKind::Auth, "kubernetes", None),
+    ("auth/userpass/", MountKind::Auth, "userpass", None),
+    ("aws/", MountKind::Secrets, "aws", None),
+    ("cubbyhole/", MountKind::Secrets, "cubbyhole", None),
+    ("identity/", MountKind::Secrets, "identity", None),
+    ("kv1/", MountKind::Secrets, "kv", Some(1)),
+    ("kv2/", MountKind::Secrets, "kv", Some(2)),
     (
         "sys/policies/password/",
-        Kind::Secrets,
+        MountKind::Secrets,
         "password-policy",
         None,
     ),
-    ("totp/", Kind::Secrets, "totp", None),
-    ("transit/", Kind::Secrets, "transit", None),
+    ("totp/", MountKind::Secrets, "totp", None),
+    ("transit/", MountKind::Secrets, "transit", None),
 ];
 
 /// The warnings of a request, or its error message.
@@ -41,11 +41,13 @@ fn send_to_backend(backend: &Backend, method: &str, pattern: &str, field: &str) 
         "PATCH" => Verb::Patch,
         _ => Verb::Write,
     };
-    let endpoint = backend.at(pattern).find(|endpoint| endpoint.verb == verb);
+    let endpoint = backend
+        .endpoints_at(pattern)
+        .find(|endpoint| endpoint.verb == verb);
     let endpoint = endpoint.unwrap_or_else(|| panic!("no endpoint {method} {pattern}"));
     let value = json!(VALUE).to_string();
     let ignored = endpoint.ignored_fields([(field, value.as_str())]);
-    let ignored = ignored.map_err(|refusal| refusal.to_string())?;
+    let ignored = ignored.map_err(|error| error.to_string())?;
     Ok(ignored.into_iter().map(str::to_owned).collect())
 }
 
@@ -67,14 +69,14 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
     }
     let operation = route::operation(&method.parse().unwrap(), |_| false).unwrap();
     let path = format!("/v1/{pattern}").replace("{lease_id...}", LEASE_ID);
-    let Found::Route(entry, captures) = route::find(operation, &path) else {
+    let RouteMatch::Route(entry, captures) = route::find(operation, &path) else {
         panic!("no route {method} {pattern}");
     };
     let mut input = input(entry.route.pattern, &body.to_string()).ok().unwrap();
     input.captures = captures;
-    input.query = Pairs::of_query(&query).ok().unwrap();
+    input.query = QueryParams::from_query(&query).ok().unwrap();
     let declared = match (entry.handler, pattern) {
-        (Handler::Call(call), _) => (call.read)(&mut input).map(|_| call.unsupported),
+        (Handler::Call(call), _) => (call.parse)(&mut input).map(|_| call.unsupported),
         (_, "sys/init") => sys::init_request(&mut input).map(|_| &[][..]),
         (_, "sys/unseal") => sys::unseal_request(&mut input).map(|_| unsupported::UNSEAL),
         (_, "sys/storage/raft/join") => sys::join_request(&mut input).map(|_| unsupported::JOIN),
@@ -88,8 +90,9 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
 fn treatment(endpoint: &str, field: &str, expected: &str) -> String {
     let (method, path) = endpoint.split_once(' ').unwrap();
     let mounted = MOUNTS.iter().find_map(|(at, kind, name, version)| {
-        let is_it = |one: &&&Backend| (one.kind, one.name, one.version) == (*kind, *name, *version);
-        Some((ALL.iter().find(is_it)?, path.strip_prefix(at)?))
+        let is_match =
+            |one: &&&Backend| (one.kind, one.name, one.version) == (*kind, *name, *version);
+        Some((ALL.iter().find(is_match)?, path.strip_prefix(at)?))
     });
     let outcome = match mounted {
         Some((backend, pattern)) => send_to_backend(backend, method, pattern, field),
@@ -105,9 +108,9 @@ fn treatment(endpoint: &str, field: &str, expected: &str) -> String {
         None => send_to_route(method, path, field, json!(VALUE)),
     };
     let name = field.trim_start_matches('?');
-    let names_it = |warning: &String| warning.split([' ', ',']).any(|word| word == name);
+    let mentions_field = |warning: &String| warning.split([' ', ',']).any(|word| word == name);
     match outcome {
-        Ok(warnings) if warnings.iter().any(names_it) => "ignored".to_owned(),
+        Ok(warnings) if warnings.iter().any(mentions_field) => "ignored".to_owned(),
         Ok(_) => "implemented".to_owned(),
         Err(message) if message.starts_with(&format!("{name}: ")) => "rejected".to_owned(),
         Err(message) => message,
@@ -116,7 +119,7 @@ fn treatment(endpoint: &str, field: &str, expected: &str) -> String {
 
 #[test]
 fn every_documented_field_is_implemented_rejected_or_named_in_a_warning() {
-    let (mut endpoint, mut checked, mut wrong) = ("", 0, Vec::new());
+    let (mut endpoint, mut checked, mut mismatches) = ("", 0, Vec::new());
     for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
         let Some((expected, fields)) = line.strip_prefix("  ").and_then(|row| row.split_once(' '))
         else {
@@ -127,10 +130,10 @@ fn every_documented_field_is_implemented_rejected_or_named_in_a_warning() {
             checked += 1;
             let found = treatment(endpoint, field, expected);
             if found != expected {
-                wrong.push(format!("{endpoint} {field}: {found}, expected {expected}"));
+                mismatches.push(format!("{endpoint} {field}: {found}, expected {expected}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     assert!(checked > 700, "only {checked} fields were checked");
 }

@@ -10,7 +10,7 @@ use tenure_proto::Rpc;
 
 use super::*;
 use crate::{
-    operations::{Method as Serving, Served},
+    operations::{MethodHandler as Serving, Served},
     pipeline::CallParameters,
 };
 
@@ -25,10 +25,10 @@ fn passes(rule: &str, parameters: &Parameters<'_>) -> bool {
 
 /// Returns whether a rule allows a body over HTTP, and whether it allows the parsed call alone, as
 /// over gRPC.
-fn judged<C: HttpCall>(rule: &str, body: &str) -> (bool, bool) {
+fn evaluate<C: HttpCall>(rule: &str, body: &str) -> (bool, bool) {
     let pattern = C::ROUTES[0].pattern;
     let call: C =
-        read_as(pattern, body).unwrap_or_else(|error| panic!("{body}: {}", error.message));
+        parse_as(pattern, body).unwrap_or_else(|error| panic!("{body}: {}", error.message));
     let raw = RawParameters(body.to_owned().into());
     let over_http = passes(rule, &CallParameters::new(&call, Some(&raw)).parameters());
     (
@@ -107,12 +107,12 @@ const MOUNT: &str = r#"
 "#;
 
 #[test]
-fn rules_judge_what_is_sent_and_what_is_made_of_it() {
+fn constraints_apply_to_raw_and_parsed_parameters() {
     fn check<C: HttpCall>(table: &str) {
         for row in table.lines().map(str::trim).filter(|row| !row.is_empty()) {
             let (expected, row) = row.split_at(3);
             let (rule, body) = row.split_once('|').unwrap();
-            let (http, grpc) = judged::<C>(rule, body.trim());
+            let (http, grpc) = evaluate::<C>(rule, body.trim());
             let sign = |passes| if passes { '+' } else { '-' };
             let found = String::from_iter([sign(http), sign(grpc)]);
             assert_eq!(found, expected[..2], "{row}");
@@ -160,18 +160,18 @@ proptest! {
         let (rule, sent) = (rule.get(&all), sent.get(&all));
         let body = format!(r#"{{"{name}":{sent}}}"#);
         let denied = format!("denied_parameters = {{ ttl = [{rule}] }}");
-        prop_assert_eq!(judged::<v1::CreateTokenRequest>(&denied, &body), (false, false));
+        prop_assert_eq!(evaluate::<v1::CreateTokenRequest>(&denied, &body), (false, false));
         let other = format!(r#"{{"{name}":{}}}"#, seconds + 1);
-        prop_assert_eq!(judged::<v1::CreateTokenRequest>(&denied, &other), (true, true));
+        prop_assert_eq!(evaluate::<v1::CreateTokenRequest>(&denied, &other), (true, true));
         let allowed = format!("allowed_parameters = {{ {name} = [{sent}] }}");
-        let (over_http, _) = judged::<v1::CreateTokenRequest>(&allowed, &body);
+        let (over_http, _) = evaluate::<v1::CreateTokenRequest>(&allowed, &body);
         prop_assert!(over_http, "{} {}", allowed, body);
     }
 }
 
 /// The fields that parameter constraints do not see, because they are part of the path or only
 /// control how the response is returned. All other fields, including new ones, are checked.
-const UNSEEN: &str = "
+const UNCONSTRAINED_FIELDS: &str = "
     CreateTokenRequest request_id role orphan
     ListAccessorsRequest page_size page_token
     WriteTokenRoleRequest name
@@ -225,7 +225,7 @@ const UNSEEN: &str = "
 ";
 
 /// Returns a non-default value of the given type.
-fn anything(kind: &Kind) -> Value {
+fn non_default_value(kind: &Kind) -> Value {
     match kind {
         Kind::Bool => Value::Bool(true),
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Value::I32(1),
@@ -240,31 +240,31 @@ fn anything(kind: &Kind) -> Value {
         Kind::Message(kind) => {
             let mut message = DynamicMessage::new(kind.clone());
             for field in kind.fields().filter(|field| field.name() != "name") {
-                message.set_field(&field, set(&field));
+                message.set_field(&field, non_default_field(&field));
             }
             Value::Message(message)
         }
     }
 }
 
-fn set(field: &prost_reflect::FieldDescriptor) -> Value {
+fn non_default_field(field: &prost_reflect::FieldDescriptor) -> Value {
     match (field.is_map(), field.is_list()) {
         (true, _) => Value::Map([(MapKey::String("x".into()), Value::String("x".into()))].into()),
-        (_, true) => Value::List(vec![anything(&field.kind())]),
-        _ => anything(&field.kind()),
+        (_, true) => Value::List(vec![non_default_value(&field.kind())]),
+        _ => non_default_value(&field.kind()),
     }
 }
 
 /// Returns the fields of a call that a rule denying all parameters does not catch.
-fn unseen(pool: &DescriptorPool, message: &str, method: Serving) -> Option<String> {
-    let Serving::Call(read) = method else {
+fn unconstrained_fields(pool: &DescriptorPool, message: &str, method: Serving) -> Option<String> {
+    let Serving::Call(decode) = method else {
         return None;
     };
     let kind = pool.get_message_by_name(message).unwrap();
     let hidden = kind.fields().filter(|field| {
         let mut message = DynamicMessage::new(kind.clone());
-        message.set_field(field, set(field));
-        let call = read(message.encode_to_vec().into()).unwrap();
+        message.set_field(field, non_default_field(field));
+        let call = decode(message.encode_to_vec().into()).unwrap();
         let sent = CallParameters::new(call.as_ref(), None);
         passes(r#"denied_parameters = { "*" = [] }"#, &sent.parameters())
     });
@@ -273,21 +273,21 @@ fn unseen(pool: &DescriptorPool, message: &str, method: Serving) -> Option<Strin
 }
 
 #[test]
-fn every_field_of_every_call_is_judged() {
+fn constraints_cover_every_field_of_every_call() {
     let pool = DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).unwrap();
-    macro_rules! methods_of {
+    macro_rules! method_table {
         ($($request:ty,)*) => {
             [$((<$request as Rpc>::MESSAGE, <$request as Served>::method())),*]
         };
     }
-    let all = tenure_proto::unary_requests!(methods_of).into_iter();
-    let unseen: Vec<String> = all
-        .filter_map(|(message, method)| unseen(&pool, message, method))
+    let all = tenure_proto::unary_requests!(method_table).into_iter();
+    let unconstrained: Vec<String> = all
+        .filter_map(|(message, method)| unconstrained_fields(&pool, message, method))
         .collect();
-    let expected: Vec<&str> = UNSEEN
+    let expected: Vec<&str> = UNCONSTRAINED_FIELDS
         .lines()
         .map(str::trim)
         .filter(|line| !line.is_empty())
         .collect();
-    assert_eq!(unseen, expected);
+    assert_eq!(unconstrained, expected);
 }

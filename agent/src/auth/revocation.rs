@@ -1,0 +1,58 @@
+//! Detects revocation of the agent's own token. An unreachable server never counts as a revocation.
+
+use std::future::pending;
+use std::time::Duration;
+
+use tenure_client::proto::{WatchRequest, lease_event::Subject};
+use tenure_client::{Client, INVALID_TOKEN};
+use tokio::time::sleep;
+
+use crate::limits::{TOKEN_POLL_MS, TOKEN_WATCH_RETRY_MS};
+use crate::wait::jitter;
+
+/// Resolves when the token is no longer valid, which a watch stream reports with an event or an
+/// error. Falls back to polling if the token may not watch.
+pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
+    if accessor.is_empty() {
+        return pending().await;
+    }
+    let mut watch = client.watch(WatchRequest {
+        accessor: accessor.to_owned(),
+        ..WatchRequest::default()
+    });
+    let is_own = |subject: &Option<Subject>| matches!(subject, Some(Subject::TokenAccessor(subject_accessor)) if subject_accessor == accessor);
+    loop {
+        match watch.next().await {
+            Ok(response) if response.events.iter().any(|event| is_own(&event.subject)) => return,
+            Ok(_) => {}
+            Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
+            Err(error) if error.is_transient() => {
+                let wait = Duration::from_millis(TOKEN_WATCH_RETRY_MS);
+                sleep(wait + jitter(wait)).await;
+            }
+            Err(error) if error.is_compacted() => {
+                watch = client.watch(WatchRequest {
+                    accessor: accessor.to_owned(),
+                    ..WatchRequest::default()
+                });
+            }
+            Err(error) => {
+                tracing::debug!(%error, "failed to watch the token; polling it instead");
+                return poll(client).await;
+            }
+        }
+    }
+}
+
+async fn poll(client: &Client) {
+    let every = Duration::from_millis(TOKEN_POLL_MS);
+    loop {
+        sleep(every - jitter(every / 4)).await;
+        match client.lookup_self().await {
+            // Each lookup would consume a use.
+            Ok(info) if info.num_uses.is_some() => return pending().await,
+            Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
+            Ok(_) | Err(_) => {}
+        }
+    }
+}

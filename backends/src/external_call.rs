@@ -1,0 +1,215 @@
+//! External calls: how a backend obtains anything outside the state, such as a slow computation or
+//! an external system's response. Planning stops at the first call without a result. The pipeline
+//! executes the call with no view pinned, then plans the request again.
+
+use std::{cell::RefCell, sync::Arc};
+
+pub use tenure_core::outbound::HttpsRequest;
+use tenure_core::{
+    barrier::NameHash, dedupe::PendingRequest, request_error::RequestError, token::ErrorKind,
+    types::Secret,
+};
+use zeroize::Zeroizing;
+
+use crate::{
+    aws::{AwsCall, AwsOutcome},
+    follow_up::FollowUp,
+    intent::IntentRecord,
+    lockout::{FailedLogins, LoginAttempt},
+    postgres::{PostgresCall, PostgresOutcome},
+};
+
+/// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub enum ExternalCall {
+    /// A computation that takes milliseconds or longer. It may use its own randomness.
+    Compute {
+        /// The function to run.
+        work: Computation,
+        /// The input.
+        input: Zeroizing<Vec<u8>>,
+    },
+    /// A computation in short chunks, between which other requests can run. It has its own queue,
+    /// so it does not wait behind slow computations.
+    ComputeParts {
+        /// The function to run on each input.
+        work: Computation,
+        /// The inputs.
+        inputs: Vec<Zeroizing<Vec<u8>>>,
+    },
+    /// An HTTPS request to an external system.
+    Https(HttpsRequest),
+    /// A PostgreSQL call. Runs only on the active node.
+    Postgres(Box<PostgresCall>),
+    /// Reads the Kubernetes service account of the node's pod.
+    ServiceAccount,
+    /// An AWS call. Runs only on the active node.
+    Aws(Box<AwsCall>),
+    /// Commits an intent record before the request continues.
+    WriteIntent(IntentRecord),
+}
+
+impl ExternalCall {
+    /// Returns whether only the active node may execute this call, because it acts for the whole
+    /// cluster.
+    pub fn is_for_active_node(&self) -> bool {
+        matches!(
+            self,
+            Self::Postgres(_) | Self::Aws(_) | Self::WriteIntent(_)
+        )
+    }
+
+    /// Returns whether this call's result also serves as the result of `other`.
+    fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Postgres(known), Self::Postgres(requested)) => known.covers(requested),
+            _ => self == other,
+        }
+    }
+}
+
+/// A named function. The name lets two external calls be compared.
+#[derive(Clone, Copy)]
+pub struct Computation {
+    /// The name, which must be unique.
+    pub name: &'static str,
+    /// The function. Returns `None` if the input is invalid.
+    pub run: fn(&[u8]) -> Option<Zeroizing<Vec<u8>>>,
+}
+
+impl PartialEq for Computation {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Computation {}
+
+/// A pod's service account. Does not implement `Debug` because it holds a secret.
+#[derive(Clone)]
+pub struct ServiceAccount {
+    /// The token that authenticates the pod to the Kubernetes API. It is rotated periodically.
+    pub token: Zeroizing<String>,
+    /// The PEM-encoded CA certificates of the Kubernetes API server.
+    pub ca_certificates: String,
+}
+
+/// The output of a computation, or `None` if the input was invalid.
+pub type Output = Option<Zeroizing<Vec<u8>>>;
+
+/// The result of an external call.
+#[derive(Clone)]
+pub enum ExternalResult {
+    /// The output of a computation.
+    Computed(Output),
+    /// The output for each chunk of a computation.
+    ComputedParts(Vec<Output>),
+    /// The status and body of an HTTPS response.
+    Https(u16, Zeroizing<Vec<u8>>),
+    /// The result of a PostgreSQL call.
+    Postgres(PostgresOutcome),
+    /// The service account, if the node runs in a pod that has one.
+    ServiceAccount(Option<ServiceAccount>),
+    /// The result of an AWS call.
+    Aws(AwsOutcome),
+    /// The intent record's data, as committed.
+    IntentWritten(Secret<Vec<u8>>),
+    /// The external system is currently unreachable.
+    Unreachable,
+}
+
+/// The external calls of one request, with their results. When the request is planned again, after
+/// a conflict or another external call, no call is repeated.
+#[derive(Default)]
+pub struct ExternalCalls {
+    completed: Vec<(ExternalCall, ExternalResult)>,
+    pending: RefCell<Option<ExternalCall>>,
+    /// The claimed user name, if the request is a login.
+    pub(crate) claim: RefCell<Option<LoginAttempt>>,
+    /// The external work to run after the last plan's transaction commits.
+    follow_up: RefCell<Option<FollowUp>>,
+    /// The hash of the name that the request unlocks.
+    pub(crate) unlocked: RefCell<Option<NameHash>>,
+    pub(crate) failed_logins: Arc<FailedLogins>,
+}
+
+impl ExternalCalls {
+    /// Creates an empty set that uses the node's table of failed logins.
+    pub fn new(failed_logins: Arc<FailedLogins>) -> Self {
+        Self {
+            failed_logins,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the result of an external call.
+    ///
+    /// # Errors
+    /// Fails if the call has not run yet. The handler must return the error, and is run again once
+    /// the result is available.
+    pub fn call(&self, call: ExternalCall) -> Result<&ExternalResult, RequestError> {
+        if let Some((_, result)) = self.completed.iter().find(|(known, _)| known.covers(&call)) {
+            return Ok(result);
+        }
+        *self.pending.borrow_mut() = Some(call);
+        Err(RequestError::new(
+            ErrorKind::Unavailable,
+            "UNANSWERED",
+            "an external call is still pending",
+        ))
+    }
+
+    /// Schedules external work for after this plan's transaction commits.
+    pub fn follow_up(&self, follow_up: FollowUp) {
+        *self.follow_up.borrow_mut() = Some(follow_up);
+    }
+
+    /// Returns whether the last plan scheduled a follow-up.
+    pub fn has_follow_up(&self) -> bool {
+        self.follow_up.borrow().is_some()
+    }
+
+    /// Removes and returns the last plan's follow-up.
+    pub fn take_follow_up(&self) -> Option<FollowUp> {
+        self.follow_up.borrow_mut().take()
+    }
+
+    /// Returns whether the response is incomplete until the credential exists, because the external
+    /// system generates the secret.
+    pub fn is_completed_later(&self) -> bool {
+        matches!(&*self.follow_up.borrow(), Some(FollowUp::Issue(issue)) if issue.create.generates_secret_externally())
+    }
+
+    /// Defers the idempotency record until the follow-up completes, so that a retry cannot see the
+    /// response earlier. Returns false if the plan neither creates a credential nor rotates a
+    /// password.
+    pub fn defer_idempotency_record(&self, request: impl FnOnce() -> PendingRequest) -> bool {
+        match &mut *self.follow_up.borrow_mut() {
+            Some(FollowUp::Issue(issue)) => {
+                issue.request = Some(request());
+                true
+            }
+            Some(FollowUp::Rotate(rotation)) => {
+                rotation.request = Some(request());
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Removes and returns the call at which the last plan stopped, regardless of what the handler
+    /// returned.
+    pub fn take_pending(&mut self) -> Option<ExternalCall> {
+        self.pending.get_mut().take()
+    }
+
+    /// Returns whether the request is a login with guessable credentials.
+    pub fn is_login_attempt(&self) -> bool {
+        self.claim.borrow().is_some()
+    }
+
+    /// Stores the result of an external call.
+    pub fn add(&mut self, call: ExternalCall, result: ExternalResult) {
+        self.completed.push((call, result));
+    }
+}

@@ -1,0 +1,84 @@
+//! Intent records. Before a request creates something whose secret an external system generates, it
+//! commits the information needed for cleanup in a separate transaction. If the request is
+//! interrupted, a later request or task finds the record.
+
+use tenure_core::{
+    random::Random,
+    request_error::RequestError,
+    state::{BackendKey, BackendRecord, BackendRows, Txn},
+    token::Context,
+    types::{MountId, Secret},
+};
+
+use crate::{
+    external_call::{ExternalCall, ExternalResult},
+    records::{Record, decode_bytes},
+    refusals::{NOT_FOUND, UNREACHABLE},
+    request::Request,
+};
+
+/// A record that must be committed before its request continues. Does not implement `Debug` because
+/// it may hold secrets.
+#[derive(Clone)]
+pub struct IntentRecord {
+    mount: MountId,
+    kind: u8,
+    name: String,
+    data: Secret<Vec<u8>>,
+}
+
+/// Equality ignores the data, which is generated again each time the request is planned.
+impl PartialEq for IntentRecord {
+    fn eq(&self, other: &Self) -> bool {
+        (self.mount, self.kind, &self.name) == (other.mount, other.kind, &other.name)
+    }
+}
+
+impl Eq for IntentRecord {}
+
+impl IntentRecord {
+    /// Plans the transaction that writes the record.
+    ///
+    /// # Errors
+    /// Fails if the mount no longer exists.
+    pub fn plan(&self, context: Context<'_>, random: &mut dyn Random) -> Result<Txn, RequestError> {
+        let mounts = context.cache.mounts.singleton(context.view)?;
+        let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+        if !mounts.any(|mount| mount.id == self.mount) {
+            return Err(NOT_FOUND);
+        }
+        let (mut txn, barrier) = (Txn::default(), context.view.barrier());
+        let key = BackendKey::new(barrier, self.mount, self.kind, &self.name);
+        let record = BackendRecord {
+            name: self.name.clone(),
+            data: self.data.clone(),
+        };
+        txn.insert::<BackendRows>(barrier, &key, &record, random)?;
+        Ok(txn)
+    }
+
+    /// Returns the result to give the request once the record is committed.
+    pub fn committed_result(&self) -> ExternalResult {
+        ExternalResult::IntentWritten(self.data.clone())
+    }
+}
+
+impl Request<'_> {
+    /// Commits a record, once, before the request continues. Returns the record as it was
+    /// committed.
+    ///
+    /// # Errors
+    /// Fails while the commit is pending, like [`Request::call_external`].
+    pub fn write_intent<R: Record>(&self, name: &str, record: &R) -> Result<R, RequestError> {
+        let intent = IntentRecord {
+            mount: self.mount.id,
+            kind: R::KIND,
+            name: name.to_owned(),
+            data: Secret::new(record.encode_to_vec()),
+        };
+        match self.call_external(ExternalCall::WriteIntent(intent))? {
+            ExternalResult::IntentWritten(data) => decode_bytes(data),
+            _ => Err(UNREACHABLE),
+        }
+    }
+}

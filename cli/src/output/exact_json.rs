@@ -1,0 +1,212 @@
+//! A JSON value that preserves the exact digits of numbers and the order of fields.
+
+use std::fmt;
+
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{MapAccess, Visitor},
+};
+use serde_json::{Error, Value, value::RawValue};
+
+/// A JSON value from a server response.
+#[derive(Clone, Debug)]
+pub(crate) enum ExactJson {
+    Null,
+    Bool(bool),
+    /// The number's original text.
+    Number(Box<RawValue>),
+    Text(String),
+    List(Vec<ExactJson>),
+    Object(Fields),
+}
+
+/// The fields of an object, in order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fields(pub(crate) Vec<(String, ExactJson)>);
+
+/// The fields of an object, with unparsed values.
+struct RawFields(Vec<(String, Box<RawValue>)>);
+
+impl<'de> Deserialize<'de> for RawFields {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        struct Object;
+        impl<'de> Visitor<'de> for Object {
+            type Value = RawFields;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("an object")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RawFields, A::Error> {
+                let mut fields = Vec::new();
+                while let Some(field) = map.next_entry()? {
+                    fields.push(field);
+                }
+                Ok(RawFields(fields))
+            }
+        }
+        from.deserialize_map(Object)
+    }
+}
+
+impl ExactJson {
+    /// Parses JSON text.
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+        Self::read(serde_json::from_str(text)?)
+    }
+
+    fn read(raw: Box<RawValue>) -> Result<Self, Error> {
+        let text = raw.get();
+        Ok(match text.as_bytes().first() {
+            Some(b'{') => Self::Object(Fields::parse(text)?),
+            Some(b'[') => {
+                let items: Vec<Box<RawValue>> = serde_json::from_str(text)?;
+                Self::List(
+                    items
+                        .into_iter()
+                        .map(Self::read)
+                        .collect::<Result<_, _>>()?,
+                )
+            }
+            Some(b'"') => Self::Text(serde_json::from_str(text)?),
+            Some(b't' | b'f') => Self::Bool(serde_json::from_str(text)?),
+            Some(b'n') => Self::Null,
+            _ => Self::Number(raw),
+        })
+    }
+
+    fn sort(&mut self) {
+        match self {
+            Self::Object(fields) => fields.sort(),
+            Self::List(items) => items.iter_mut().for_each(Self::sort),
+            _ => {}
+        }
+    }
+
+    /// Formats the value as Vault does in tables and for `-field`.
+    pub(crate) fn plain(&self) -> String {
+        match self {
+            Self::Null => "<nil>".to_owned(),
+            Self::Bool(flag) => flag.to_string(),
+            Self::Number(number) => number.get().to_owned(),
+            Self::Text(text) => text.clone(),
+            Self::List(items) => {
+                let items: Vec<_> = items.iter().map(Self::plain).collect();
+                format!("[{}]", items.join(" "))
+            }
+            Self::Object(Fields(fields)) => {
+                let fields = fields.iter();
+                let fields: Vec<_> = fields
+                    .map(|(key, value)| format!("{key}:{}", value.plain()))
+                    .collect();
+                format!("map[{}]", fields.join(" "))
+            }
+        }
+    }
+
+    /// Returns a wrapper for YAML serialization. The YAML writer has no raw numbers, so a number
+    /// that would lose digits is written as a string.
+    pub(super) fn for_yaml(&self) -> impl Serialize + '_ {
+        Yaml(self)
+    }
+}
+
+impl Fields {
+    /// Parses a JSON object.
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+        let RawFields(fields) = serde_json::from_str(text)?;
+        let fields = fields.into_iter();
+        let fields = fields.map(|(name, value)| Ok((name, ExactJson::read(value)?)));
+        fields.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Sorts the fields by name and removes duplicates, recursively.
+    pub(crate) fn sort(&mut self) {
+        // If a name is repeated, the last value wins.
+        self.0.reverse();
+        self.0.sort_by(|(one, _), (other, _)| one.cmp(other));
+        self.0.dedup_by(|(one, _), (other, _)| one == other);
+        for (_, value) in &mut self.0 {
+            value.sort();
+        }
+    }
+
+    /// Returns the value of a field. If the name is repeated, the last value wins.
+    pub(crate) fn get(&self, name: &str) -> Option<&ExactJson> {
+        let found = self.0.iter().rev().find(|(key, _)| key == name);
+        found.map(|(_, value)| value)
+    }
+}
+
+impl From<&Value> for ExactJson {
+    /// Converts a value that the CLI built.
+    fn from(value: &Value) -> Self {
+        // A serialized `Value` always parses.
+        Self::parse(&value.to_string()).unwrap_or(Self::Null)
+    }
+}
+
+impl Serialize for ExactJson {
+    /// Serializes to JSON only. For YAML, use [`ExactJson::for_yaml`].
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Null => serializer.serialize_unit(),
+            Self::Bool(flag) => serializer.serialize_bool(*flag),
+            Self::Number(number) => number.serialize(serializer),
+            Self::Text(text) => serializer.serialize_str(text),
+            Self::List(items) => serializer.collect_seq(items),
+            Self::Object(fields) => fields.serialize(serializer),
+        }
+    }
+}
+
+impl Serialize for Fields {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(key, value)| (key, value)))
+    }
+}
+
+struct Yaml<'a>(&'a ExactJson);
+
+impl Serialize for Yaml<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            ExactJson::Number(number) => {
+                let text = number.get();
+                let integer = text.parse::<i64>().ok().filter(|n| n.to_string() == text);
+                let float = text.parse::<f64>().ok().filter(|n| n.to_string() == text);
+                match (integer, float) {
+                    (Some(integer), _) => serializer.serialize_i64(integer),
+                    (None, Some(float)) => serializer.serialize_f64(float),
+                    (None, None) => serializer.serialize_str(text),
+                }
+            }
+            ExactJson::List(items) => serializer.collect_seq(items.iter().map(Yaml)),
+            ExactJson::Object(Fields(fields)) => {
+                serializer.collect_map(fields.iter().map(|(key, value)| (key, Yaml(value))))
+            }
+            other => other.serialize(serializer),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = r#"{"z":1.50,"a":123456789012345678901234567890,"l":[1e2,{"k":-0.0}],"t":"x","n":null,"b":true,"f":2.5}"#;
+
+    #[test]
+    fn numbers_keep_their_digits_and_fields_their_order() {
+        let value = ExactJson::parse(TEXT).unwrap();
+        assert_eq!(serde_json::to_string(&value).unwrap(), TEXT);
+        let expected = "map[z:1.50 a:123456789012345678901234567890 l:[1e2 map[k:-0.0]] t:x n:<nil> b:true f:2.5]";
+        assert_eq!(value.plain(), expected);
+        let yaml = serde_saphyr::to_string(&value.for_yaml()).unwrap();
+        for line in ["123456789012345678901234567890", "1.50", "f: 2.5", "t: x"] {
+            assert!(yaml.contains(line), "{line}: {yaml}");
+        }
+        assert!(!yaml.contains("RawValue"), "{yaml}");
+        assert!(ExactJson::parse("{").is_err() && Fields::parse("[]").is_err());
+    }
+}

@@ -1,0 +1,238 @@
+//! The two commits that issue a credential. The external system creates it between them.
+
+use std::collections::BTreeMap;
+
+use super::{
+    connection_key,
+    revocation_queue::{delete_credential, requeue},
+};
+use crate::{
+    barrier::NameChain,
+    lease::{
+        GrantedLease, LeaseError, Termination,
+        cleanup::remove,
+        entry::validate_including_issuing,
+        grant::{NewLease, create_lease},
+    },
+    random::Random,
+    state::{
+        CredentialQueue, CredentialRecord, Credentials, Due, DueKind, EventKind, LeasedCredential,
+        Leases, MountRecord, QueuedCredential, ReadError, RevocationStage, TimeIndex, Txn,
+    },
+    token::{CallerToken, Context, Plan, TtlConfig},
+    types::{Path, Secret, Ttl, TtlRequest, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
+};
+
+/// Parameters of a credential to create in an external system.
+pub struct NewCredential<'a> {
+    /// The path of the lease.
+    pub path: Path,
+    /// The mount that issues the credential.
+    pub mount: &'a MountRecord,
+    /// The name of the mount's connection to use.
+    pub connection: &'a str,
+    /// Data that the backend needs to renew and revoke the credential.
+    pub data: Secret<Vec<u8>>,
+    /// The requested TTL. Defaults to the mount's default TTL.
+    pub ttl: TtlRequest,
+    /// The max TTL, further capped by the mount's.
+    pub max_ttl: Option<Ttl>,
+    /// Whether the lease can be renewed.
+    pub renewable: bool,
+}
+
+/// Grants the lease before the credential is created. The lease is hidden until it is
+/// [confirmed](confirm).
+///
+/// # Errors
+/// Fails if the caller's token is on its last use, or a quota is exceeded.
+pub fn issue(
+    context: Context<'_>,
+    caller: &CallerToken,
+    new: NewCredential<'_>,
+    random: &mut dyn Random,
+) -> Result<Plan<GrantedLease>, LeaseError> {
+    let (view, barrier) = (context.view, context.view.barrier());
+    let connection = connection_key(view, new.mount.id, new.connection);
+    let leased = LeasedCredential {
+        mount: new.mount.id,
+        connection: connection.name,
+        issuing: true,
+        max_ttl: new.max_ttl,
+    };
+    let bounds = bounds(new.mount, context.ttl, new.max_ttl);
+    let lease = NewLease {
+        path: new.path,
+        payload: Secret::new(Vec::new()),
+        ttl: new.ttl,
+        bounds,
+        renewable: new.renewable,
+        credential: Some(leased),
+    };
+    let mut plan = create_lease(context, caller, lease, random)?;
+    let record = CredentialRecord {
+        lease: plan.response.info.id.clone(),
+        mount: new.mount.id,
+        connection: new.connection.to_owned(),
+        token: *caller.entry().hash(),
+        created: context.now,
+        data: new.data,
+        creation_deadline: Some(context.now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX)),
+        failures: 0,
+        last_failure: None,
+        queued: None,
+    };
+    let key = barrier.name_chain(record.lease.segments());
+    (plan.txn).insert::<Credentials>(barrier, &key, &record, random)?;
+    plan.txn.insert_key::<CredentialQueue>(&QueuedCredential {
+        connection,
+        stage: RevocationStage::Live,
+        at: UnixMillis::new(0),
+        lease: key,
+    });
+    Ok(plan)
+}
+
+/// Grants a lease on a credential that the external system expires by itself after `ttl`. The lease
+/// is not renewable, and revoking it has no effect on the credential.
+///
+/// # Errors
+/// Fails if the caller's token is on its last use, or a quota is exceeded.
+pub fn grant_self_expiring(
+    context: Context<'_>,
+    caller: &CallerToken,
+    path: Path,
+    ttl: Ttl,
+    random: &mut dyn Random,
+) -> Result<Plan<GrantedLease>, LeaseError> {
+    let lease = NewLease {
+        path,
+        payload: Secret::new(Vec::new()),
+        ttl: ttl.into(),
+        bounds: TtlConfig::new(ttl, ttl).unwrap_or(*context.ttl),
+        renewable: false,
+        credential: None,
+    };
+    create_lease(context, caller, lease, random)
+}
+
+/// Returns the mount's default and max TTLs, capped at `max`.
+fn bounds(mount: &MountRecord, system: &TtlConfig, max: Option<Ttl>) -> TtlConfig {
+    let bounds = mount.effective_ttls(system);
+    let max = max.map_or(bounds.max_ttl(), |max| max.min(bounds.max_ttl()));
+    TtlConfig::new(bounds.default_ttl().min(max), max).unwrap_or(bounds)
+}
+
+/// Returns the max TTL of a credential's lease under the mount's current settings.
+pub(in crate::lease) fn max_ttl(
+    context: Context<'_>,
+    credential: &LeasedCredential,
+) -> Result<Ttl, ReadError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mount = mounts.find(|mount| mount.id == credential.mount);
+    let max = mount.map_or(context.ttl.max_ttl(), |mount| {
+        mount.effective_ttls(context.ttl).max_ttl()
+    });
+    Ok(credential.max_ttl.map_or(max, |own| own.min(max)))
+}
+
+/// Confirms that the credential was created, and extends its lease to the full TTL from now.
+/// Responds with `false` if the lease or its owner has terminated in the meantime; the transaction
+/// then queues the credential for revocation.
+///
+/// # Errors
+/// Fails if the state cannot be read or a record cannot be encrypted.
+pub fn confirm(
+    context: Context<'_>,
+    key: &NameChain,
+    random: &mut dyn Random,
+) -> Result<Plan<bool>, LeaseError> {
+    let (view, barrier) = (context.view, context.view.barrier());
+    let row = view.get::<Leases>(key)?;
+    let row = row.filter(|row| row.value.is_issuing());
+    let valid = match row {
+        Some(row) => validate_including_issuing(context, row, &mut BTreeMap::new())?,
+        None => None,
+    };
+    let Some(mut lease) = valid else {
+        let txn = abandon(context, key, CreationOutcome::Finished, random)?;
+        return Ok(Plan {
+            txn,
+            response: false,
+        });
+    };
+    let mut txn = Txn::default();
+    let due = |at| Due {
+        at,
+        kind: DueKind::Lease(key.clone()),
+    };
+    let record = &mut lease.row.value;
+    txn.delete::<TimeIndex>(&due(record.expires));
+    let end = context.now.saturating_add(record.creation_ttl);
+    let last = record.batch.as_ref().map_or(end, |batch| batch.expires);
+    record.expires = end.min(last);
+    if let Some(credential) = &mut record.credential {
+        credential.issuing = false;
+    }
+    txn.insert::<TimeIndex>(barrier, &due(record.expires), &(), random)?;
+    txn.update(barrier, &lease.row, random)?;
+    if let Some(mut credential) = view.get::<Credentials>(key)? {
+        credential.value.creation_deadline = None;
+        txn.update(barrier, &credential, random)?;
+    }
+    txn.emit(lease.event(EventKind::Granted, context.now));
+    Ok(Plan {
+        txn,
+        response: true,
+    })
+}
+
+/// What is known about the external call that creates a credential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CreationOutcome {
+    /// The credential was not created, although an unrelated one may have the same name.
+    NotCreated,
+    /// The call was interrupted and may still take effect.
+    Interrupted,
+    /// The call has finished. The credential may exist, but cannot appear later.
+    Finished,
+}
+
+/// Revokes the lease of a credential that will not be returned to the caller.
+///
+/// # Errors
+/// Fails if the state cannot be read or a record cannot be encrypted.
+pub fn abandon(
+    context: Context<'_>,
+    key: &NameChain,
+    outcome: CreationOutcome,
+    random: &mut dyn Random,
+) -> Result<Txn, LeaseError> {
+    let (view, barrier) = (context.view, context.view.barrier());
+    let mut txn = Txn::default();
+    if let Some(lease) = view.get::<Leases>(key)? {
+        let termination = Termination::new(EventKind::Revoked, context.now);
+        remove(barrier, &mut txn, &lease, termination);
+    }
+    let Some(mut row) = view.get::<Credentials>(key)? else {
+        return Ok(txn);
+    };
+    match outcome {
+        CreationOutcome::Interrupted => {}
+        CreationOutcome::NotCreated => delete_credential(view, &mut txn, &row),
+        CreationOutcome::Finished => {
+            row.value.creation_deadline = None;
+            // An earlier revocation attempt may be waiting for the call to finish, so make it due
+            // now.
+            requeue(
+                view,
+                &mut txn,
+                &mut row,
+                (RevocationStage::Revoked, context.now),
+            );
+            txn.update(barrier, &row, random)?;
+        }
+    }
+    Ok(txn)
+}

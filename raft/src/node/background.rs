@@ -1,0 +1,390 @@
+//! A node's background tasks: tracking leadership and membership, polling peers, correcting cluster
+//! time, triggering snapshots and elections, promoting learners, and giving up leadership that the
+//! node cannot use.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use openraft::{ServerState, async_runtime::watch::WatchReceiver};
+use tenure_proto::internal as wire;
+use tokio::{
+    sync::broadcast::error::RecvError,
+    time::{Instant, MissedTickBehavior, interval, timeout},
+};
+use tonic::Status;
+
+use super::{Core, Leadership, Node, status::PeerSample};
+use crate::{
+    clock::SKEW_YIELD_MS,
+    limits::{LOG_BYTES_KEPT, LOG_BYTES_MAX},
+    peer_server::reports_removal,
+    types::NodeId,
+};
+
+/// Interval between peer status polls.
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
+/// Timeout of a peer status request.
+const POLL_WAIT: Duration = Duration::from_secs(1);
+/// Interval of the remaining periodic tasks.
+pub(super) const TICK: Duration = Duration::from_millis(100);
+/// The first voter stands for election this long after a dead leader's lease has expired.
+const FIRST_CANDIDATE_DELAY: Duration = Duration::from_millis(30);
+/// The other voters follow at this interval, which must exceed the one-way latency.
+const CANDIDATE_STAGGER: Duration = Duration::from_millis(100);
+/// Timeout for one membership change, after which it is re-evaluated.
+const MEMBERSHIP_WAIT: Duration = Duration::from_secs(10);
+/// Minimum interval between leadership transfers caused by clock skew.
+const YIELD_EVERY: Duration = Duration::from_secs(60);
+
+impl Node {
+    /// Spawns the background tasks. They stop with the node.
+    pub(super) fn start_background_tasks(&self) {
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 11] = [
+            |node| Box::pin(async move { node.send_heartbeats().await }),
+            |node| Box::pin(async move { node.watchdog().await }),
+            |node| Box::pin(async move { node.watch_for_duplicate().await }),
+            |node| Box::pin(async move { node.follow_raft().await }),
+            |node| Box::pin(async move { node.follow_time().await }),
+            |node| Box::pin(async move { node.poll_peers().await }),
+            |node| Box::pin(async move { node.search_for_members().await }),
+            |node| Box::pin(async move { node.sample_disk_space().await }),
+            |node| Box::pin(async move { node.follow_connections().await }),
+            |node| Box::pin(async move { node.replace_resigned_leader().await }),
+            |node| Box::pin(async move { node.tick().await }),
+        ];
+        for task in tasks {
+            let node = self.clone();
+            let stop = self.shared.stop.clone();
+            tokio::spawn(stop.run_until_cancelled_owned(task(node)));
+        }
+    }
+
+    /// Updates the keys trusted on the peer port from Raft's membership.
+    pub(super) fn trust_members(&self) {
+        let Some(core) = self.core() else { return };
+        let metrics = core.raft.server_metrics();
+        let stored = metrics.borrow_watched().membership_config.clone();
+        // A node that has just joined has no membership until its log receives one.
+        if stored.membership().nodes().next().is_some() {
+            self.shared.peers.follow(&stored);
+        }
+    }
+
+    async fn follow_raft(self) {
+        let Some(core) = self.core() else { return };
+        let mut metrics = core.raft.server_metrics();
+        loop {
+            self.trust_members();
+            let leadership = {
+                let now = metrics.borrow_and_update();
+                Leadership {
+                    term: now.vote.leader_id().term,
+                    leader: now.current_leader,
+                    is_leader: now.state == ServerState::Leader
+                        && now.current_leader == Some(core.identity.node_id),
+                }
+            };
+            let active_term = self.shared.active.load().as_ref().map(|active| active.term);
+            if active_term.is_some_and(|term| !leadership.is_leader || term != leadership.term) {
+                self.deactivate();
+            }
+            self.shared.leadership.send_if_modified(|known| {
+                let changed = *known != leadership;
+                *known = leadership;
+                changed
+            });
+            if metrics.changed().await.is_err() {
+                // During shutdown, Raft may stop before this task does.
+                if !self.shared.stop.is_cancelled() {
+                    tracing::error!("Raft has stopped; this node must be restarted");
+                }
+                self.deactivate();
+                self.shared.stop.cancel();
+                return;
+            }
+        }
+    }
+
+    /// Starts an election early when the leader's connection closes, which reveals a dead process
+    /// well before a timeout. The lease promised to the leader is still honored; only the random
+    /// part of the election timeout is skipped. Voters stand one after another to avoid a split
+    /// vote.
+    async fn follow_connections(self) {
+        let Some(core) = self.core() else { return };
+        let mut disconnects = self.shared.peers.disconnects();
+        loop {
+            let lost = match disconnects.recv().await {
+                Ok(lost) => lost,
+                Err(RecvError::Lagged(_)) => continue,
+                Err(RecvError::Closed) => return,
+            };
+            self.stand_after_lease(core, lost).await;
+        }
+    }
+
+    /// Starts the election early when the leader reports that it no longer leads.
+    async fn replace_resigned_leader(self) {
+        let Some(core) = self.core() else { return };
+        loop {
+            tokio::time::sleep(TICK).await;
+            let leader = core.raft.server_metrics().borrow_watched().current_leader;
+            let sample = leader.and_then(|id| Some((id, self.recent_sample(core, id)?)));
+            if let Some((leader, sample)) = sample
+                && sample.leads == Some(false)
+            {
+                self.stand_after_lease(core, leader).await;
+            }
+        }
+    }
+
+    /// If `lost` is the leader, waits out its lease and starts a pre-vote. openraft skips the
+    /// pre-vote if the leader has renewed the lease in the meantime.
+    async fn stand_after_lease(&self, core: &Core, lost: NodeId) {
+        let leader = || core.raft.server_metrics().borrow_watched().current_leader;
+        let own = core.identity.node_id;
+        let voters = core.voters();
+        if leader() != Some(lost) || lost == own || !voters.contains(&own) {
+            return;
+        }
+        let rank = voters
+            .iter()
+            .filter(|id| **id < own && **id != lost)
+            .count();
+        let wait = self.shared.config.timing.lease()
+            + FIRST_CANDIDATE_DELAY
+            + CANDIDATE_STAGGER * rank as u32;
+        tokio::time::sleep(wait).await;
+        if leader() == Some(lost) && self.may_stand(core) {
+            let _ = core.raft.trigger().elect(true).await;
+        }
+    }
+
+    /// Triggers heartbeats more often than openraft's own timer does (see `options`).
+    async fn send_heartbeats(self) {
+        let Some(core) = self.core() else { return };
+        let mut ticks = interval(Duration::from_millis(
+            self.shared.config.timing.heartbeat_ms,
+        ));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            if core.leadership().is_some() {
+                let _ = core.raft.trigger().heartbeat().await;
+            }
+        }
+    }
+
+    /// Keeps the clock at or ahead of the time in applied entries.
+    async fn follow_time(self) {
+        let Some(core) = self.core() else { return };
+        let mut applied = core.state.watch_applied();
+        loop {
+            let time_ms = applied.borrow_and_update().time_ms;
+            core.clock.anchor(time_ms);
+            if applied.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn poll_peers(self) {
+        let Some(core) = self.core() else { return };
+        let mut ticks = interval(POLL_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            self.refresh_peer_samples(core).await;
+        }
+    }
+
+    /// Polls every peer's status, and corrects the clock from the responses.
+    pub(super) async fn refresh_peer_samples(&self, core: &Core) {
+        let members: Vec<NodeId> = {
+            let metrics = core.raft.server_metrics();
+            let stored = metrics.borrow_watched().membership_config.clone();
+            stored.membership().nodes().map(|(id, _)| *id).collect()
+        };
+        let own = core.identity.node_id;
+        let polls = members
+            .iter()
+            .filter(|id| **id != own)
+            .map(|id| async move {
+                let response = self.sample_peer(core, *id).await;
+                // Store it now: a paused peer must not delay the samples of the others.
+                if let Ok(sample) = &response {
+                    self.shared.samples().insert(*id, sample.clone());
+                }
+                response
+            });
+        let responses = futures_util::future::join_all(polls).await;
+        let removed = responses
+            .iter()
+            .any(|response| response.as_ref().is_err_and(reports_removal));
+        // A node that ran `recover` reports everyone else as removed. Ignore that if a leader with
+        // a quorum still counts this node as a member.
+        let is_counted = self.leads_quorum()
+            || responses
+                .iter()
+                .any(|response| response.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
+        self.record_removal_report(core, removed && !is_counted);
+        self.shared.samples().retain(|id, _| members.contains(id));
+        self.correct_clock(core);
+    }
+
+    async fn sample_peer(&self, core: &Core, id: NodeId) -> Result<PeerSample, Status> {
+        let client = self.shared.peers.raft_client(id);
+        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+        let request = wire::PeerStatusRequest {
+            peer_address: self.shared.config.peer_address.clone(),
+        };
+        let response = timeout(POLL_WAIT, client.status(request)).await;
+        let response =
+            response.map_err(|_| Status::deadline_exceeded("the peer did not respond"))??;
+        let response = response.into_inner();
+        self.shared.peers.record_address_hints(&response.found);
+        Ok(PeerSample {
+            own_addresses: self.own_addresses_in(&response),
+            disk_stalled: response.disk_stalled,
+            wall_ms: response.wall_clock_ms,
+            at: core.clock.boottime(),
+            unsealed: response.unsealed,
+            applied_index: response.applied_index,
+            last_log_index: response.last_log_index,
+            version: response.version,
+            supported_cluster_version: response.supported_cluster_version,
+            disk_free: response.disk_free_bytes,
+            leads: response.leads,
+            peer_address: response.peer_address,
+            api_address: response.api_address,
+        })
+    }
+
+    /// Corrects cluster time from the voters' known wall clocks. Returns whether a majority was
+    /// known.
+    pub(super) fn correct_clock(&self, core: &Core) -> bool {
+        let own = core.identity.node_id;
+        let voters = core.voters();
+        let mut clocks: Vec<u64> = voters
+            .iter()
+            .filter(|id| **id != own)
+            .filter_map(|id| {
+                let sample = self.recent_sample(core, *id)?;
+                let age = core.clock.boottime().saturating_sub(sample.at);
+                Some(sample.wall_ms + u64::try_from(age.as_millis()).ok()?)
+            })
+            .collect();
+        if voters.contains(&own) {
+            clocks.push(core.clock.wall_ms());
+        }
+        core.clock.observe(&clocks, voters.len());
+        clocks.len() > voters.len() / 2
+    }
+
+    async fn tick(self) {
+        let Some(core) = self.core() else { return };
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut leaderless_since = Instant::now();
+        let mut yielded: Option<Instant> = None;
+        loop {
+            ticks.tick().await;
+            if core.log.bytes_since_purge() >= self.shared.config.snapshot_log_bytes {
+                self.snapshot().await;
+            }
+            self.purge_by_size(core).await;
+            // Record the quorum's status while the leader is still known.
+            self.quorum();
+            if self.has_live_leader(core) {
+                leaderless_since = Instant::now();
+            } else if leaderless_since.elapsed() > self.shared.config.timing.last_resort() {
+                self.stand_as_last_resort(core).await;
+                leaderless_since = Instant::now();
+            }
+            if core.leadership().is_none() {
+                continue;
+            }
+            if !self.shared.unsealed.load(Ordering::Acquire) {
+                // A sealed leader cannot become active, so transfer to an unsealed voter.
+                let _ = self.hand_over(None).await;
+                continue;
+            }
+            let skewed = core.clock.skew_ms().unsigned_abs() > SKEW_YIELD_MS;
+            if skewed && yielded.is_none_or(|at| at.elapsed() > YIELD_EVERY) {
+                yielded = Some(Instant::now());
+                tracing::warn!(
+                    skew_ms = core.clock.skew_ms(),
+                    "this node's clock differs too much from the other voters' clocks; \
+                     giving up leadership"
+                );
+                let _ = self.hand_over(None).await;
+                continue;
+            }
+            let _ = timeout(MEMBERSHIP_WAIT, self.reconcile_membership(core)).await;
+        }
+    }
+
+    /// Keeps the log within its byte limits, as far as the last snapshot allows.
+    async fn purge_by_size(&self, core: &Core) {
+        let snapshot = core.raft.data_metrics().borrow_watched().snapshot;
+        let Some(snapshot) = snapshot.map(|id| id.index()) else {
+            return;
+        };
+        let point = |bytes| Some(core.log.purge_point_for(bytes)?.min(snapshot));
+        if let Some(index) = point(LOG_BYTES_KEPT) {
+            let _ = core.raft.trigger().purge_log(index).await;
+        }
+        let overdue = point(LOG_BYTES_MAX).unwrap_or(0);
+        self.shared.peers.progress().set_overdue_purge(overdue);
+    }
+
+    /// Returns whether this node should let an election finish before it starts another one: it
+    /// just stepped down, or it just voted and the winner needs time for its own fsyncs.
+    fn defers_election(&self, core: &Core) -> bool {
+        let lease = self.shared.config.timing.lease();
+        let vote_sync = core.log.last_vote_sync();
+        self.has_just_resigned()
+            || vote_sync.is_some_and(|(at, took)| at.elapsed() < took.min(lease) * 2)
+    }
+
+    /// Returns whether this node may stand for election. It must be unsealed and, unless it is the
+    /// only voter, must have waited out any lease that it promised before a restart.
+    fn may_stand(&self, core: &Core) -> bool {
+        let just_started = core.started.elapsed() <= self.shared.config.timing.lease();
+        self.shared.unsealed.load(Ordering::Acquire)
+            && !self.is_removed()
+            && !self.shared.stop.is_cancelled()
+            && (core.is_single_voter() || !(just_started || self.defers_election(core)))
+    }
+
+    /// Enables or disables Raft's elections.
+    pub(super) fn stand_if_allowed(&self) {
+        let Some(core) = self.core() else { return };
+        // A single voter applies the end of its log only once it leads. It must stand even while
+        // sealed, because those entries may hold the keyring that unseals it.
+        let is_behind = core.state.applied().index < core.log.last_index();
+        let allowed = self.may_stand(core) || (is_behind && core.is_single_voter());
+        core.raft.runtime_config().elect(allowed);
+    }
+
+    /// Returns whether the leader responds and still leads. Raft keeps reporting a leader that has
+    /// died or stepped down.
+    pub(super) fn has_live_leader(&self, core: &Core) -> bool {
+        let leader = core.raft.server_metrics().borrow_watched().current_leader;
+        leader.is_some_and(|id| {
+            let sample = self.recent_sample(core, id);
+            id == core.identity.node_id || sample.is_some_and(|peer| peer.leads != Some(false))
+        })
+    }
+
+    /// Makes a sealed voter stand after a long time without a leader, since it may have the most
+    /// up-to-date log. A sealed single voter just waits.
+    async fn stand_as_last_resort(&self, core: &Core) {
+        let votes = core.voters().contains(&core.identity.node_id);
+        let sealed = !self.shared.unsealed.load(Ordering::Acquire);
+        if votes && sealed && !core.is_single_voter() && !self.defers_election(core) {
+            tracing::info!(
+                "no leader has been elected; standing for election although this node is sealed"
+            );
+            let _ = core.raft.trigger().elect(true).await;
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Completes a rekey once the threshold is reached: generates the new key, and activates it either
+//! immediately or after its shares have been verified.
+
+use std::{sync::Weak, time::Duration};
+
+use tenure_core::{
+    barrier::{RootKey, shamir::Share},
+    seal::{CandidateKey, ShareQuorum, has_shares, rekey},
+    state::{EncryptedShare, SharesBackup, View},
+    token::ShareKind,
+};
+use tenure_edge::listen::Applied;
+use tenure_raft::reads::Consistency;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    Attempts, ShareCollector, no_attempt,
+    rekey::{CompletedRekey, RekeyStatus, RekeyUpdate, ValidatedRekeyPlan},
+    verification::PendingVerification,
+};
+use crate::{
+    error::Error,
+    limits::{REKEY_COMMIT_MS_MAX, REKEY_RESPONSE_RETENTION_MS},
+    random::SystemRandom,
+    seal::{auto_unseal::encrypt_and_verify, pgp},
+    state::StateView,
+};
+
+/// The polling interval while resolving a commit whose outcome is unknown.
+pub(super) const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Attempts {
+    pub(super) async fn complete_rekey(
+        &self,
+        kind: ShareKind,
+        submitted: &[Share],
+        nonce: &str,
+        mut status: RekeyStatus,
+        caller: &Weak<()>,
+    ) -> Result<RekeyUpdate, Error> {
+        let (candidate, quorum, plan, shares) =
+            self.generate_candidate(kind, submitted, nonce).await?;
+        if plan.verify {
+            let mut slots = self.lock_slots();
+            let attempt = slots
+                .rekey(kind)
+                .as_mut()
+                .filter(|a| a.collector.nonce == nonce);
+            let attempt = attempt.ok_or_else(no_attempt)?;
+            attempt.collector.finish_processing();
+            let collector = ShareCollector::default();
+            status.verification_nonce = collector.nonce.clone();
+            attempt.verification = Some(PendingVerification {
+                collector,
+                quorum,
+                candidate,
+            });
+            return Ok(RekeyUpdate {
+                status,
+                shares: Some(shares),
+                in_doubt: false,
+            });
+        }
+        let is_caller_waiting = || caller.strong_count() > 0;
+        let in_doubt = self
+            .activate_key(kind, quorum, &candidate, &is_caller_waiting)
+            .await?;
+        let response = RekeyUpdate {
+            status,
+            shares: Some(shares),
+            in_doubt,
+        };
+        self.finish_rekey(kind, nonce, submitted, &response);
+        Ok(response)
+    }
+
+    /// Generates a new key and its shares, PGP-encrypted if requested.
+    async fn generate_candidate(
+        &self,
+        kind: ShareKind,
+        submitted: &[Share],
+        nonce: &str,
+    ) -> Result<(CandidateKey, ShareQuorum, ValidatedRekeyPlan, Vec<Share>), Error> {
+        let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
+        let (quorum, has_shares) = {
+            let pinned = self.state.pin(true, deadline).await?;
+            let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
+            let view = View::new(&pinned.state, &keys.barrier);
+            (
+                ShareQuorum::verify(&view, submitted)?,
+                has_shares(&view, kind)?,
+            )
+        };
+        let plan = {
+            let mut slots = self.lock_slots();
+            let attempt = slots
+                .rekey(kind)
+                .as_ref()
+                .filter(|a| a.collector.nonce == nonce);
+            attempt.ok_or_else(no_attempt)?.plan.clone()
+        };
+        if !has_shares {
+            let provider = self.provider.as_deref();
+            let provider =
+                provider.ok_or_else(|| Error::internal("this node has no seal provider"))?;
+            let root = RootKey::generate(&mut SystemRandom);
+            let stored = encrypt_and_verify(provider, &root).await?;
+            let candidate = CandidateKey::from_provider(root, stored);
+            return Ok((candidate, quorum, plan, Vec::new()));
+        }
+        let (mut candidate, shares) =
+            CandidateKey::generate(kind, plan.shares, plan.threshold, &mut SystemRandom)
+                .map_err(|error| Error::internal(error.to_string()))?;
+        let shares = pgp::encrypt_shares(&plan.pgp, shares)?;
+        if plan.backup {
+            let pairs = pgp::fingerprints(&plan.pgp).into_iter().zip(&shares);
+            let shares = pairs.map(|(fingerprint, message)| EncryptedShare {
+                fingerprint,
+                message: message.expose().clone(),
+            });
+            candidate.set_backup(SharesBackup {
+                nonce: nonce.to_owned(),
+                shares: shares.collect(),
+            });
+        }
+        Ok((candidate, quorum, plan, shares))
+    }
+
+    /// Commits the new key, unless the caller has stopped waiting for its shares. Returns `true` if
+    /// it is unknown whether the commit was applied.
+    pub(super) async fn activate_key(
+        &self,
+        kind: ShareKind,
+        quorum: ShareQuorum,
+        candidate: &CandidateKey,
+        is_caller_waiting: &(dyn Fn() -> bool + Sync),
+    ) -> Result<bool, Error> {
+        let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
+        let committed = self.state.commit(deadline, |pinned, view, _| {
+            let txn = rekey(view, &quorum, candidate, pinned.now, &mut SystemRandom)?;
+            if !is_caller_waiting() {
+                let message = "the caller disconnected before receiving the new key shares; the old \
+                     ones remain valid";
+                return Err(Error::internal(message));
+            }
+            Ok(Some(txn))
+        });
+        match committed.await {
+            Ok(_) => {
+                tracing::info!(?kind, "rekey completed; the new key is active");
+                Ok(false)
+            }
+            Err(error) if error.applied == Applied::Maybe => {
+                Ok(!self.wait_until_active(candidate, deadline).await)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Waits until a commit whose outcome is unknown is visible. Returns false at the deadline.
+    async fn wait_until_active(&self, candidate: &CandidateKey, deadline: Instant) -> bool {
+        while Instant::now() < deadline {
+            if let Ok((view, _)) = self.state.node.read(Consistency::Quorum, deadline).await
+                && let Some(keys) = self.state.keys.get()
+            {
+                let state = StateView(view);
+                let view = View::new(&state, &keys.barrier);
+                if candidate.is_installed(&view).unwrap_or(false) {
+                    return true;
+                }
+            }
+            sleep(COMMIT_POLL_INTERVAL).await;
+        }
+        tracing::error!(
+            "it is unknown whether the new key is active; keep both the old and the new key \
+             shares"
+        );
+        false
+    }
+
+    pub(super) fn resume_rekey(&self, kind: ShareKind, nonce: &str) {
+        if let Some(attempt) = self.lock_slots().rekey(kind)
+            && attempt.collector.nonce == nonce
+        {
+            attempt.collector.finish_processing();
+        }
+    }
+
+    /// Removes a completed attempt, and retains its response for a while.
+    fn finish_rekey(
+        &self,
+        kind: ShareKind,
+        nonce: &str,
+        submitted: &[Share],
+        response: &RekeyUpdate,
+    ) {
+        let mut slots = self.lock_slots();
+        slots
+            .rekey(kind)
+            .take_if(|attempt| attempt.collector.nonce == nonce);
+        let Some(last) = submitted.last() else { return };
+        slots.completed = Some(CompletedRekey::new(kind, nonce, last.clone(), response));
+        drop(slots);
+        let attempts = self.clone();
+        tokio::spawn(async move {
+            sleep(Duration::from_millis(REKEY_RESPONSE_RETENTION_MS)).await;
+            // Locking the slots drops the expired response.
+            drop(attempts.lock_slots());
+        });
+    }
+}

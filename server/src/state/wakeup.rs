@@ -1,0 +1,182 @@
+//! Notifies the expiration manager of what apply has written: new cleanup tasks, and the earliest
+//! expiry time since the manager last checked.
+//!
+//! A lease can be written before the manager's cursor, by a renewal that shortens it or a short
+//! lease that was committed seconds after it was planned. It must be neither skipped nor delayed.
+//! The state is a few integers, however many leases there are.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering::SeqCst},
+    time::Duration,
+};
+
+use tenure_core::types::UnixMillis;
+use tokio::{sync::Notify, time::timeout};
+
+/// The value of `earliest` when no expiry time was written.
+const NONE: u64 = u64::MAX;
+/// The value of `wake_before` when the manager is not sleeping.
+const AWAKE: u64 = 0;
+
+/// The channel between apply and the expiration manager.
+pub struct ExpirationWakeup {
+    earliest: AtomicU64,
+    /// The latest revision that wrote an expiry time.
+    revision: AtomicU64,
+    /// The latest revision that queued a cleanup task.
+    cleanup_revision: AtomicU64,
+    /// While the manager sleeps, an expiry time before this one wakes it.
+    wake_before: AtomicU64,
+    wake: Notify,
+}
+
+impl Default for ExpirationWakeup {
+    fn default() -> Self {
+        Self {
+            earliest: AtomicU64::new(NONE),
+            revision: AtomicU64::new(0),
+            cleanup_revision: AtomicU64::new(0),
+            wake_before: AtomicU64::new(AWAKE),
+            wake: Notify::new(),
+        }
+    }
+}
+
+impl ExpirationWakeup {
+    /// Records that the transaction at `revision` wrote a row that expires at `at`. Called just
+    /// before the row becomes readable.
+    pub fn expiry_written(&self, at: UnixMillis, revision: u64) {
+        self.revision.fetch_max(revision, SeqCst);
+        self.earliest.fetch_min(at.get(), SeqCst);
+        // This must follow the store above, so that either this sees the sleeper or the sleeper
+        // sees the new time.
+        if at.get() < self.wake_before.load(SeqCst) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Records that the transaction at `revision` queued a cleanup task. Called before the task
+    /// becomes readable.
+    pub fn cleanup_queued(&self, revision: u64) {
+        self.cleanup_revision.fetch_max(revision, SeqCst);
+        self.wake.notify_one();
+    }
+
+    /// Returns the latest revision that queued a cleanup task since the process started.
+    pub fn last_cleanup_revision(&self) -> u64 {
+        self.cleanup_revision.load(SeqCst)
+    }
+
+    /// Wakes the manager, because the pending revocations have changed.
+    pub fn revocations_changed(&self) {
+        self.wake.notify_one();
+    }
+
+    /// Takes the earliest expiry time written since the last call, and the revision from which it
+    /// is readable. Call this before pinning a state, and [`Self::confirm_pinned`] after.
+    pub fn take(&self) -> Option<(UnixMillis, u64)> {
+        let earliest = self.earliest.swap(NONE, SeqCst);
+        (earliest != NONE).then(|| (UnixMillis::new(earliest), self.revision.load(SeqCst)))
+    }
+
+    /// Reports that a state at `revision` was pinned. If the taken notification is not yet visible
+    /// in it, it is put back, so that the next step reads that range again.
+    pub fn confirm_pinned(&self, taken: Option<(UnixMillis, u64)>, revision: u64) {
+        if let Some((earliest, written)) = taken
+            && revision < written
+        {
+            self.expiry_written(earliest, written);
+        }
+    }
+
+    /// Waits for `max_wait`, or until a row that expires before `until` is written or there is
+    /// cleanup to do.
+    pub async fn wait(&self, until: UnixMillis, max_wait: Duration) {
+        self.wake_before.store(until.get(), SeqCst);
+        if self.earliest.load(SeqCst) >= until.get() {
+            let _ = timeout(max_wait, self.wake.notified()).await;
+        }
+        self.wake_before.store(AWAKE, SeqCst);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::{task::JoinHandle, time::Instant};
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(60);
+
+    fn at(ms: u64) -> UnixMillis {
+        UnixMillis::new(ms)
+    }
+
+    #[test]
+    fn earliest_expiry_is_taken_once() {
+        let wakeup = ExpirationWakeup::default();
+        assert_eq!(wakeup.take(), None);
+        wakeup.expiry_written(at(7), 3);
+        wakeup.expiry_written(at(5), 3);
+        wakeup.expiry_written(at(9), 3);
+        assert_eq!(wakeup.take(), Some((at(5), 3)));
+        assert_eq!(wakeup.take(), None);
+    }
+
+    /// Apply reports a row just before it becomes readable. A step that pins its state in between
+    /// misses the row, so the notification must be delivered again.
+    #[test]
+    fn notification_is_repeated_until_its_row_is_readable() {
+        let wakeup = ExpirationWakeup::default();
+        wakeup.expiry_written(at(5), 9);
+        let taken = wakeup.take();
+        wakeup.confirm_pinned(taken, 8);
+        assert_eq!(wakeup.take(), Some((at(5), 9)));
+        // An earlier time was written meanwhile, so the two notifications merge.
+        wakeup.expiry_written(at(3), 10);
+        wakeup.confirm_pinned(taken, 8);
+        assert_eq!(wakeup.take(), Some((at(3), 10)));
+        wakeup.confirm_pinned(taken, 9);
+        wakeup.confirm_pinned(None, 0);
+        assert_eq!(wakeup.take(), None);
+    }
+
+    /// Waits in a background task, which returns whether it was woken before the timeout.
+    fn spawn_waiter(
+        wakeup: &Arc<ExpirationWakeup>,
+        until: u64,
+        max_wait: Duration,
+    ) -> JoinHandle<bool> {
+        let wakeup = Arc::clone(wakeup);
+        tokio::spawn(async move {
+            let start = Instant::now();
+            wakeup.wait(at(until), max_wait).await;
+            start.elapsed() < max_wait
+        })
+    }
+
+    #[tokio::test]
+    async fn only_an_earlier_expiry_or_a_revocation_wakes_the_manager() {
+        let wakeup = Arc::new(ExpirationWakeup::default());
+        let sleeper = spawn_waiter(&wakeup, 100, Duration::from_millis(50));
+        tokio::task::yield_now().await;
+        wakeup.expiry_written(at(100), 3);
+        assert!(!sleeper.await.unwrap());
+
+        assert_eq!(wakeup.take(), Some((at(100), 3)));
+        let sleeper = spawn_waiter(&wakeup, 100, LONG);
+        tokio::task::yield_now().await;
+        wakeup.expiry_written(at(99), 3);
+        assert!(sleeper.await.unwrap());
+        // The row was written before the wait began.
+        assert!(spawn_waiter(&wakeup, 100, LONG).await.unwrap());
+
+        let sleeper = spawn_waiter(&wakeup, 50, LONG);
+        tokio::task::yield_now().await;
+        wakeup.revocations_changed();
+        assert!(sleeper.await.unwrap());
+    }
+}

@@ -1,0 +1,136 @@
+//! Finds the node's own AWS credentials in the same order as the AWS SDKs: environment variables,
+//! shared files, a web identity token, the container credentials endpoint, and IMDSv2. The first
+//! source that has credentials wins.
+
+mod files;
+mod services;
+
+use std::time::{Duration, SystemTime};
+
+use tenure_core::{outbound::AwsKeys, types::Secret};
+use tokio::sync::Mutex;
+
+/// How long before their expiry temporary credentials are refreshed.
+const REFRESH_MARGIN: Duration = Duration::from_secs(5 * 60);
+
+type EnvLookup = dyn Fn(&str) -> Option<String> + Send + Sync;
+
+/// Finds AWS credentials and caches temporary ones.
+pub struct CredentialChain {
+    env: Box<EnvLookup>,
+    cached: Mutex<Option<ResolvedKeys>>,
+}
+
+/// Credentials and their expiry time.
+#[derive(Clone)]
+pub(super) struct ResolvedKeys {
+    keys: AwsKeys,
+    expires: Option<SystemTime>,
+}
+
+impl Default for CredentialChain {
+    fn default() -> Self {
+        Self::new(|name| std::env::var(name).ok())
+    }
+}
+
+impl CredentialChain {
+    /// Creates a chain that reads environment variables through `env`.
+    pub fn new(env: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Self {
+        Self {
+            env: Box::new(env),
+            cached: Mutex::default(),
+        }
+    }
+
+    /// Returns the node's credentials.
+    ///
+    /// # Errors
+    /// No source has credentials, or a configured source fails. The message contains no secrets.
+    pub async fn find(&self) -> Result<AwsKeys, String> {
+        let mut cached = self.cached.lock().await;
+        let is_fresh = |resolved: &&ResolvedKeys| {
+            let refresh_horizon = SystemTime::now() + REFRESH_MARGIN;
+            resolved
+                .expires
+                .is_some_and(|expires| refresh_horizon < expires)
+        };
+        if let Some(resolved) = cached.as_ref().filter(is_fresh) {
+            return Ok(resolved.keys.clone());
+        }
+        let resolved = match self.resolve().await {
+            Ok(resolved) => resolved,
+            // If the refresh fails, use the cached credentials until they expire.
+            Err(problem) => {
+                let is_unexpired = |resolved: &&ResolvedKeys| {
+                    let expires = resolved.expires;
+                    expires.is_some_and(|expires| SystemTime::now() < expires)
+                };
+                let fallback = cached.as_ref().filter(is_unexpired);
+                return fallback
+                    .map(|resolved| resolved.keys.clone())
+                    .ok_or(problem);
+            }
+        };
+        *cached = Some(resolved.clone());
+        Ok(resolved.keys)
+    }
+
+    /// Returns the region from the AWS environment variables or profile.
+    pub async fn region(&self) -> Option<String> {
+        let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+        match variables.into_iter().find_map(|name| self.env(name)) {
+            Some(region) => Some(region),
+            None => self.profile_setting("region").await,
+        }
+    }
+
+    async fn resolve(&self) -> Result<ResolvedKeys, String> {
+        if let Some(resolved) = self.try_environment() {
+            return Ok(resolved);
+        }
+        if let Some(resolved) = self.try_shared_files().await? {
+            return Ok(resolved);
+        }
+        if let Some(resolved) = self.try_web_identity().await? {
+            return Ok(resolved);
+        }
+        if let Some(resolved) = self.try_container().await? {
+            return Ok(resolved);
+        }
+        self.try_imds().await.map_err(|problem| {
+            format!(
+                "no AWS credentials found in the environment, shared files, web identity or \
+                 container endpoint; instance metadata failed: {problem}"
+            )
+        })
+    }
+
+    /// Returns an environment variable, treating an empty value as unset.
+    fn env(&self, name: &str) -> Option<String> {
+        (self.env)(name).filter(|value| !value.is_empty())
+    }
+
+    fn try_environment(&self) -> Option<ResolvedKeys> {
+        let id = self.env("AWS_ACCESS_KEY_ID")?;
+        let secret = self.env("AWS_SECRET_ACCESS_KEY")?;
+        Some(ResolvedKeys::without_expiry(
+            id,
+            secret,
+            self.env("AWS_SESSION_TOKEN"),
+        ))
+    }
+}
+
+impl ResolvedKeys {
+    fn without_expiry(id: String, secret: String, token: Option<String>) -> Self {
+        Self {
+            keys: AwsKeys {
+                id,
+                secret: Secret::new(secret),
+                session_token: token.map(Secret::new),
+            },
+            expires: None,
+        }
+    }
+}

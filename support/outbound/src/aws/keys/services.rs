@@ -1,0 +1,227 @@
+//! Sources of temporary AWS credentials: STS with a web identity token, the ECS or EKS container
+//! endpoint, and the EC2 instance metadata service (IMDS).
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    time::{Duration, SystemTime},
+};
+
+use http::Uri;
+use serde::Deserialize;
+use tenure_core::{
+    outbound::{AwsEndpoint, AwsKeys, HttpsRequest},
+    types::{Secret, UnixMillis},
+};
+use zeroize::Zeroizing;
+
+use super::{CredentialChain, ResolvedKeys};
+use crate::{
+    aws::query::{AwsError, FORM, form, read},
+    https::{EgressPolicy, request},
+    limits::{AWS_METADATA_MS_MAX, OUTBOUND_REQUEST_MS_MAX},
+};
+
+/// The base URL of the ECS container credentials endpoint.
+const ECS_CREDENTIALS_ENDPOINT: &str = "http://169.254.170.2";
+/// The base URL of the EC2 instance metadata service.
+const IMDS_ENDPOINT: &str = "http://169.254.169.254";
+/// Non-loopback container endpoints that may use plain HTTP: ECS, and EKS over IPv4 and IPv6.
+const PLAIN_HTTP_ADDRESSES: [IpAddr; 3] = [
+    IpAddr::V4(Ipv4Addr::new(169, 254, 170, 2)),
+    IpAddr::V4(Ipv4Addr::new(169, 254, 170, 23)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
+];
+const IMDS_ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials/";
+
+/// The JSON credentials that the container endpoint and IMDS return.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CredentialsResponse {
+    access_key_id: String,
+    secret_access_key: String,
+    token: Option<String>,
+    expiration: Option<String>,
+}
+
+fn parse_expiration(text: &str) -> Option<SystemTime> {
+    let at = UnixMillis::from_rfc3339(text)?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(at.get()))
+}
+
+fn parse_credentials(body: &[u8]) -> Result<ResolvedKeys, String> {
+    // Discard the parser's error, which may quote the secret response.
+    let response: CredentialsResponse =
+        serde_json::from_slice(body).map_err(|_| "the response contains no credentials")?;
+    Ok(ResolvedKeys {
+        expires: response.expiration.as_deref().and_then(parse_expiration),
+        keys: AwsKeys {
+            id: response.access_key_id,
+            secret: Secret::new(response.secret_access_key),
+            session_token: response.token.map(Secret::new),
+        },
+    })
+}
+
+/// Sends a request to a metadata endpoint and returns the body of a 200 response.
+async fn fetch_metadata(
+    method: &'static str,
+    url: &str,
+    header: Option<(&str, &str)>,
+) -> Result<Zeroizing<Vec<u8>>, String> {
+    let headers = header.into_iter();
+    let headers = headers.map(|(name, value)| (name.to_owned(), Zeroizing::new(value.to_owned())));
+    let outgoing = HttpsRequest {
+        method,
+        url: url.to_owned(),
+        headers: headers.collect(),
+        body: Zeroizing::default(),
+        ca_certs: String::new(),
+    };
+    let time_limit = Duration::from_millis(AWS_METADATA_MS_MAX);
+    let result = request(&outgoing, EgressPolicy::ALLOW_METADATA, time_limit).await;
+    match result.map_err(|error| error.problem)? {
+        (200, body) => Ok(body),
+        (status, _) => Err(format!("{url} returned status {status}")),
+    }
+}
+
+impl CredentialChain {
+    /// Assumes a role with a web identity token from a file, as Kubernetes pods do.
+    pub(super) async fn try_web_identity(&self) -> Result<Option<ResolvedKeys>, String> {
+        let (Some(file), Some(role)) = (
+            self.env("AWS_WEB_IDENTITY_TOKEN_FILE"),
+            self.env("AWS_ROLE_ARN"),
+        ) else {
+            return Ok(None);
+        };
+        let token = tokio::fs::read_to_string(&file).await.map(Zeroizing::new);
+        let token = token.map_err(|error| format!("failed to read {file}: {error}"))?;
+        let session = self.env("AWS_ROLE_SESSION_NAME");
+        let region = self.region().await.unwrap_or_default();
+        let sts = AwsEndpoint::sts(
+            &region,
+            &self.env("AWS_ENDPOINT_URL_STS").unwrap_or_default(),
+        );
+        let body = form(
+            [
+                ("Action", "AssumeRoleWithWebIdentity"),
+                ("Version", "2011-06-15"),
+                ("RoleArn", &role),
+                ("RoleSessionName", session.as_deref().unwrap_or("tenure")),
+                ("WebIdentityToken", token.trim()),
+            ]
+            .into_iter(),
+        );
+        let outgoing = HttpsRequest {
+            method: "POST",
+            url: sts.url,
+            headers: vec![("content-type".to_owned(), Zeroizing::new(FORM.to_owned()))],
+            body: Zeroizing::new(body.as_bytes().to_vec()),
+            ca_certs: String::new(),
+        };
+        let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
+        let result = request(&outgoing, EgressPolicy::ALLOW_HTTP, time_limit).await;
+        let (status, body) = result.map_err(|unanswered| unanswered.problem)?;
+        let values = read(status, &body).map_err(|failed| match failed {
+            AwsError::Rejected { code, message, .. } => format!("{code}: {message}"),
+            AwsError::NotSent(problem) | AwsError::OutcomeUnknown(problem) => problem,
+        })?;
+        let text = |name| {
+            values
+                .get(name)
+                .map(str::to_owned)
+                .ok_or("the response contains no credentials")
+        };
+        Ok(Some(ResolvedKeys {
+            expires: values.get("Expiration").and_then(parse_expiration),
+            keys: AwsKeys {
+                id: text("AccessKeyId")?,
+                secret: Secret::new(text("SecretAccessKey")?),
+                session_token: Some(Secret::new(text("SessionToken")?)),
+            },
+        }))
+    }
+
+    /// Fetches credentials from the EKS or ECS container endpoint.
+    pub(super) async fn try_container(&self) -> Result<Option<ResolvedKeys>, String> {
+        let relative = self.env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+        let relative = relative.map(|path| format!("{ECS_CREDENTIALS_ENDPOINT}{path}"));
+        let Some(url) = relative.or_else(|| self.env("AWS_CONTAINER_CREDENTIALS_FULL_URI")) else {
+            return Ok(None);
+        };
+        if !is_trusted_endpoint(&url) {
+            let problem = "AWS_CONTAINER_CREDENTIALS_FULL_URI must use https://, or a loopback, ECS \
+                 or EKS address";
+            return Err(problem.to_owned());
+        }
+        let token = match self.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
+            Some(file) => {
+                let token = tokio::fs::read_to_string(&file).await;
+                Some(Zeroizing::new(token.map_err(|error| {
+                    format!("failed to read {file}: {error}")
+                })?))
+            }
+            None => self
+                .env("AWS_CONTAINER_AUTHORIZATION_TOKEN")
+                .map(Zeroizing::new),
+        };
+        let token = token.as_ref().map(|token| ("authorization", token.trim()));
+        parse_credentials(&fetch_metadata("GET", &url, token).await?).map(Some)
+    }
+
+    /// Fetches the instance role's credentials using an IMDSv2 session token.
+    pub(super) async fn try_imds(&self) -> Result<ResolvedKeys, String> {
+        let disabled = self.env("AWS_EC2_METADATA_DISABLED");
+        if disabled.is_some_and(|text| text.eq_ignore_ascii_case("true")) {
+            return Err("AWS_EC2_METADATA_DISABLED is set".to_owned());
+        }
+        let endpoint = self.env("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+        let endpoint = endpoint
+            .as_deref()
+            .unwrap_or(IMDS_ENDPOINT)
+            .trim_end_matches('/');
+        let ttl = ("x-aws-ec2-metadata-token-ttl-seconds", "300");
+        let token =
+            fetch_metadata("PUT", &format!("{endpoint}/latest/api/token"), Some(ttl)).await?;
+        let token =
+            std::str::from_utf8(&token).map_err(|_| "the IMDS session token is not valid UTF-8")?;
+        let token = Some(("x-aws-ec2-metadata-token", token));
+        let roles = fetch_metadata("GET", &format!("{endpoint}{IMDS_ROLES_PATH}"), token).await?;
+        let role = std::str::from_utf8(&roles).unwrap_or_default();
+        let role = role.lines().next().ok_or("the instance has no IAM role")?;
+        parse_credentials(
+            &fetch_metadata("GET", &format!("{endpoint}{IMDS_ROLES_PATH}{role}"), token).await?,
+        )
+    }
+}
+
+/// Returns whether credentials may be fetched from `url`: it must use TLS or be a local endpoint.
+fn is_trusted_endpoint(url: &str) -> bool {
+    let Ok(uri) = url.parse::<Uri>() else {
+        return false;
+    };
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_local =
+        |address: IpAddr| address.is_loopback() || PLAIN_HTTP_ADDRESSES.contains(&address);
+    uri.scheme_str() == Some("https") || host == "localhost" || host.parse().is_ok_and(is_local)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn container_endpoint_must_be_local_or_use_tls() {
+        for (url, expected) in [
+            ("https://example.com/x", true),
+            ("http://example.com/x", false),
+            ("http://169.254.170.23/v1/credentials", true),
+            ("http://[fd00:ec2::23]/v1/credentials", true),
+            ("http://169.254.169.254/latest", false),
+            ("http://127.0.0.1:80/x", true),
+            ("/x", false),
+        ] {
+            assert_eq!(is_trusted_endpoint(url), expected, "{url}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The AWS Query protocol of IAM and STS: form-encoded requests and XML responses.
+
+use tenure_core::{outbound::AwsValues, types::Secret};
+use zeroize::Zeroizing;
+
+use crate::https::SendError;
+
+/// The content type of a request.
+pub const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
+
+/// An error from an AWS API call.
+#[derive(Debug)]
+pub enum AwsError {
+    /// AWS returned an error response.
+    Rejected {
+        /// The HTTP status.
+        status: u16,
+        /// The AWS error code.
+        code: String,
+        /// The AWS error message.
+        message: String,
+    },
+    /// The request was never sent.
+    NotSent(String),
+    /// The request may have been sent, but no usable response arrived. It may have taken effect.
+    OutcomeUnknown(String),
+}
+
+impl From<SendError> for AwsError {
+    fn from(error: SendError) -> Self {
+        match error.was_sent {
+            true => Self::OutcomeUnknown(error.problem),
+            false => Self::NotSent(error.problem),
+        }
+    }
+}
+
+impl AwsError {
+    /// Returns whether AWS throttled the request, which therefore had no effect.
+    pub fn is_throttled(&self) -> bool {
+        let codes = ["Throttling", "ThrottlingException", "RequestLimitExceeded"];
+        matches!(self, Self::Rejected { status: ..500, code, .. } if codes.contains(&code.as_str()))
+    }
+
+    /// Returns whether the request may have taken effect despite the error.
+    pub fn may_have_succeeded(&self) -> bool {
+        matches!(
+            self,
+            Self::Rejected { status: 500.., .. } | Self::OutcomeUnknown(_)
+        )
+    }
+
+    /// Returns whether other requests with the same credentials are likely to fail too.
+    pub fn affects_all_requests(&self) -> bool {
+        let codes = [
+            "ExpiredToken",
+            "IncompleteSignature",
+            "InvalidClientTokenId",
+            "SignatureDoesNotMatch",
+        ];
+        match self {
+            Self::Rejected { code, .. } => {
+                self.is_throttled() || self.may_have_succeeded() || codes.contains(&code.as_str())
+            }
+            Self::NotSent(_) | Self::OutcomeUnknown(_) => true,
+        }
+    }
+
+    /// Converts the error to its message.
+    pub fn into_message(self) -> String {
+        match self {
+            Self::Rejected { code, message, .. } => format!("{code}: {message}"),
+            Self::NotSent(problem) | Self::OutcomeUnknown(problem) => problem,
+        }
+    }
+}
+
+/// Form-encodes parameters, percent-encoding every value byte that is not unreserved.
+pub fn form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::new());
+    for (name, value) in parameters {
+        if !text.is_empty() {
+            text.push('&');
+        }
+        text.push_str(name);
+        text.push('=');
+        for byte in value.bytes() {
+            match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+                true => text.push(char::from(byte)),
+                false => text.push_str(&format!("%{byte:02X}")),
+            }
+        }
+    }
+    text
+}
+
+/// Parses an XML response into its leaf elements by name, ignoring their nesting.
+///
+/// # Errors
+/// AWS returned an error, or the response is not valid XML.
+pub fn read(status: u16, body: &[u8]) -> Result<AwsValues, AwsError> {
+    let text = std::str::from_utf8(body).unwrap_or_default();
+    let parsed = roxmltree::Document::parse(text);
+    let leaves = parsed.iter().flat_map(|document| document.descendants());
+    let leaves =
+        leaves.filter(|node| node.is_element() && !node.children().any(|c| c.is_element()));
+    let values = leaves.map(|node| {
+        let text = node.text().unwrap_or_default().trim();
+        (
+            node.tag_name().name().to_owned(),
+            Secret::new(text.to_owned()),
+        )
+    });
+    let values = AwsValues::new(values.collect());
+    match status {
+        200 if parsed.is_ok() => Ok(values),
+        200 => Err(AwsError::OutcomeUnknown(
+            "the response is not valid XML".to_owned(),
+        )),
+        status => Err(AwsError::Rejected {
+            status,
+            code: values.get("Code").unwrap_or("HTTP error").to_owned(),
+            message: match values.get("Message") {
+                Some(message) => message.to_owned(),
+                None => format!("status {status}"),
+            },
+        }),
+    }
+}

@@ -1,0 +1,298 @@
+//! Snapshots through the CLI and over HTTP, and the permissions that they require.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Output;
+
+use tenure_client::proto::CreateTokenRequest;
+use tenure_client::{Client, Code, Error};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, tenure_binary};
+
+use super::{get_cubbyhole, put_cubbyhole, records, restore, save, state};
+use crate::http_client::Http;
+use crate::{create_token, ensure, run, text, three_nodes, token_request};
+
+fn tenure(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<Output> {
+    let ca = cluster.node(index)?.dir.join("ca.pem");
+    fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+    let mut command = tenure_tests::command(tenure_binary()?);
+    command
+        .args(arguments)
+        .env("HOME", &cluster.node(index)?.dir)
+        .env("TENURE_ADDR", cluster.node(index)?.url())
+        .env("TENURE_CACERT", ca)
+        .env("TENURE_TOKEN", cluster.root().expose());
+    command.output().map_err(text)
+}
+
+fn run_ok(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<String> {
+    let output = tenure(cluster, index, arguments)?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure(output.status.success(), || {
+        format!("{arguments:?}: {stderr}")
+    })?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Returns the sorted file names in a directory.
+fn names(dir: &Path) -> Outcome<Vec<String>> {
+    let entries = fs::read_dir(dir).map_err(text)?;
+    let mut names: Vec<String> = entries
+        .flatten()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect();
+    names.sort();
+    Ok(names)
+}
+
+/// Saves, inspects, restores and resumes with the CLI. Only its owner can read the file, and a
+/// failed or interrupted save leaves no file.
+#[test]
+fn cli_saves_and_restores() {
+    run(
+        "backup::interfaces::cli_saves_and_restores",
+        async |scenario| {
+            let mut cluster = three_nodes(scenario).await?;
+            let root = cluster.client()?;
+            put_cubbyhole(&root, "x", "before").await?;
+            let active = cluster.wait_active().await?;
+            let standby = (active + 1) % 3;
+            let dir = scenario.dir().join("snapshots");
+            fs::create_dir_all(&dir).map_err(text)?;
+            let file = dir.join("a.snap");
+            let path = file.to_str().ok_or("a path")?;
+            let verb = ["operator", "raft", "snapshot"];
+            let args_with = |last: &[&'static str]| {
+                let mut all: Vec<&str> = verb.to_vec();
+                all.extend(last);
+                all.push(path);
+                all.into_iter().map(str::to_owned).collect::<Vec<_>>()
+            };
+            let call = |args: Vec<String>, index: usize| {
+                let args: Vec<&str> = args.iter().map(String::as_str).collect();
+                run_ok(&cluster, index, &args)
+            };
+            call(args_with(&["save"]), standby)?;
+            ensure(names(&dir)? == ["a.snap"], || {
+                "unexpected files in the directory".into()
+            })?;
+            let mode = fs::metadata(&file).map_err(text)?.permissions().mode() & 0o777;
+            ensure(mode == 0o600, || format!("{mode:o}"))?;
+            let saved = records(&fs::read(&file).map_err(text)?)?;
+            let output = call(args_with(&["inspect"]), standby)?;
+            let id = cluster.members().await?.cluster_id;
+            ensure(output.contains(&id) && output.contains("sha256"), || output)?;
+
+            put_cubbyhole(&root, "x", "after").await?;
+            call(args_with(&["restore"]), standby)?;
+            cluster.wait_active().await?;
+            ensure(state(&root).await? == saved, || {
+                "the state differs from the snapshot".into()
+            })?;
+            let output = run_ok(&cluster, active, &["status"])?;
+            ensure(output.contains("expiration resume"), || output)?;
+            run_ok(&cluster, standby, &["operator", "expiration", "resume"])?;
+            let output = run_ok(&cluster, active, &["status"])?;
+            ensure(!output.contains("expiration resume"), || output)?;
+
+            // The CLI detects a truncated file without a server.
+            let whole = fs::read(&file).map_err(text)?;
+            fs::write(&file, &whole[..whole.len() - 3]).map_err(text)?;
+            for verb in [["inspect"], ["restore"]] {
+                let args = args_with(&verb);
+                let args: Vec<&str> = args.iter().map(String::as_str).collect();
+                let rejected = tenure(&cluster, active, &args)?;
+                let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
+                ensure(rejected.status.code() == Some(1), || stderr.clone())?;
+                ensure(stderr.contains("cut off"), || stderr)?;
+            }
+            // A rejected save leaves no file.
+            let lost = dir.join("lost.snap");
+            let lost = lost.to_str().ok_or("a path")?;
+            let args = ["operator", "raft", "snapshot", "save", lost];
+            cluster.root_at(standby)?.seal().await.map_err(text)?;
+            let rejected = tenure(&cluster, standby, &args)?;
+            ensure(!rejected.status.success(), || "a sealed node saved".into())?;
+            ensure(names(&dir)? == ["a.snap"], || format!("{:?}", names(&dir)))?;
+            interrupted(&cluster, &dir).await
+        },
+    );
+}
+
+/// Sends Ctrl-C while the CLI waits for a server that never responds.
+async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").map_err(text)?;
+    let address = format!("http://{}", silent.local_addr().map_err(text)?);
+    let file = dir.join("never.snap");
+    let mut child = tenure_tests::command(tenure_binary()?)
+        .args(["operator", "raft", "snapshot", "save"])
+        .arg(&file)
+        .env("HOME", dir)
+        .env("TENURE_ADDR", address)
+        .env("TENURE_TOKEN", cluster.root().expose())
+        .spawn()
+        .map_err(text)?;
+    // The save has started once its temporary file exists.
+    let has_started = async || {
+        let names = names(dir)?;
+        ensure(names.iter().any(|name| name.ends_with(".partial")), || {
+            format!("{names:?}")
+        })
+    };
+    tenure_tests::server_cluster::wait_until(
+        "the save has started",
+        tenure_tests::server_cluster::WAIT_TIMEOUT,
+        has_started,
+    )
+    .await?;
+    let pid = rustix::process::Pid::from_child(&child);
+    rustix::process::kill_process(pid, rustix::process::Signal::INT).map_err(text)?;
+    let exit = child.wait().map_err(text)?;
+    ensure(exit.code() == Some(130), || format!("{exit:?}"))?;
+    ensure(names(dir)? == ["a.snap"], || format!("{:?}", names(dir)))
+}
+
+/// Saves and restores over HTTP through the active node and a standby.
+#[test]
+fn http_saves_and_restores() {
+    run(
+        "backup::interfaces::http_saves_and_restores",
+        async |scenario| {
+            let mut cluster = three_nodes(scenario).await?;
+            let root = cluster.client()?;
+            let token = cluster.root();
+            // Make the snapshot larger than the message size limit.
+            super::fill(&root, 24).await?;
+            put_cubbyhole(&root, "x", "before").await?;
+            let active = cluster.wait_active().await?;
+            for (through, n) in [(active, 0), ((active + 1) % 3, 1)] {
+                let target = "/v1/sys/storage/raft/snapshot";
+                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let file = http.download(target).await?;
+                let saved = records(&file)?;
+                put_cubbyhole(&root, "x", "after").await?;
+                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let half = http.upload("POST", target, &file[..file.len() / 2]).await?;
+                half.must_be(400)?;
+                ensure(get_cubbyhole(&root, "x").await?.contains("after"), || {
+                    "restored".into()
+                })?;
+                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let method = ["POST", "PUT"][n];
+                http.upload(method, target, &file).await?.must_be(204)?;
+                cluster.wait_active().await?;
+                ensure(state(&root).await? == saved, || {
+                    "the state differs from the snapshot".into()
+                })?;
+                for index in 0..3 {
+                    let value = get_cubbyhole(&cluster.root_at(index)?, "x").await?;
+                    ensure(value.contains("before"), || value)?;
+                }
+                let mut http = Http::connect(&cluster, through, token.expose()).await?;
+                let resumed = http.request("POST", "sys/expiration/resume", "").await?;
+                resumed.must_be(200)?.text("/data/held_since")?;
+                let again = http.request("POST", "sys/expiration/resume", "").await?;
+                again.must_be(400)?;
+            }
+            for target in [
+                "/v1/sys/storage/raft/snapshot",
+                "/v1/sys/storage/raft/snapshot-force",
+            ] {
+                let mut http = Http::connect(&cluster, active, "hvs.none").await?;
+                http.upload("POST", target, b"x").await?.must_be(403)?;
+            }
+            Ok(())
+        },
+    );
+}
+
+/// Each operation needs its capability plus `sudo` on its own path. A denied call does not read the
+/// upload.
+#[test]
+fn snapshot_operations_require_sudo() {
+    run(
+        "backup::interfaces::snapshot_operations_require",
+        async |scenario| {
+            let cluster = three_nodes(scenario).await?;
+            let root = cluster.client()?;
+            let file = save(&root).await?;
+            let snapshot = "sys/storage/raft/snapshot";
+            let force = "sys/storage/raft/snapshot-force";
+            let resume = "sys/expiration/resume";
+            // Path, capabilities, and whether they allow save, restore, forced restore and resume.
+            for (n, (path, capabilities, allowed)) in [
+                (snapshot, r#""read", "sudo""#, [true, false, false, false]),
+                (
+                    snapshot,
+                    r#""read", "update""#,
+                    [false, false, false, false],
+                ),
+                (snapshot, r#""update", "sudo""#, [false, true, false, false]),
+                (force, r#""update", "sudo""#, [false, false, true, false]),
+                (resume, r#""update", "sudo""#, [false, false, false, true]),
+                (resume, r#""update""#, [false, false, false, false]),
+            ]
+            .into_iter()
+            .enumerate()
+            {
+                let name = format!("who-{n}");
+                let policy = format!(r#"path "{path}" {{ capabilities = [{capabilities}] }}"#);
+                root.write_policy(&name, &policy).await.map_err(text)?;
+                let request = CreateTokenRequest {
+                    policies: vec![name],
+                    ..token_request("who")
+                };
+                let (token, _) = create_token(&root, request).await?;
+                for index in 0..3 {
+                    let client = cluster.node(index)?.client_with_token(&token);
+                    // Allowed restores and resumes fail on their input, so nothing changes.
+                    let errors = [
+                        client.save_snapshot().await.err(),
+                        restore(&client, &file[..20], false).await.err(),
+                        restore(&client, &file[..20], true).await.err(),
+                        client.resume_expiration().await.err(),
+                    ];
+                    for (which, (error, allowed)) in errors.into_iter().zip(allowed).enumerate() {
+                        let denied =
+                            error.as_ref().map(Error::code) == Some(Code::PermissionDenied);
+                        ensure(denied != allowed, || {
+                            format!("{path} {capabilities}, call {which} on {index}: {error:?}")
+                        })?;
+                    }
+                }
+            }
+            limited(&cluster, &root, &file).await
+        },
+    );
+}
+
+/// A save consumes one use of a use-limited token on any node. A restore needs one more use than it
+/// consumes.
+async fn limited(cluster: &ServerCluster, root: &Client, file: &[u8]) -> Outcome<()> {
+    for (uses, restores) in [(1, false), (2, true)] {
+        let request = CreateTokenRequest {
+            policies: vec!["root".to_owned()],
+            num_uses: Some(uses),
+            ..CreateTokenRequest::default()
+        };
+        let (token, _) = create_token(root, request).await?;
+        let client = cluster.node(uses as usize)?.client_with_token(&token);
+        let restored = restore(&client, file, false).await;
+        ensure(restored.is_ok() == restores, || {
+            format!("{uses}: {restored:?}")
+        })?;
+    }
+    let request = CreateTokenRequest {
+        policies: vec!["root".to_owned()],
+        num_uses: Some(1),
+        ..CreateTokenRequest::default()
+    };
+    let (token, _) = create_token(root, request).await?;
+    let client = cluster.node(1)?.client_with_token(&token);
+    records(&save(&client).await?)?;
+    let again = save(&client).await;
+    ensure(again.is_err(), || {
+        "a single-use token was used twice".into()
+    })
+}

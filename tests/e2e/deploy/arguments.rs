@@ -1,0 +1,105 @@
+//! Checks the arguments and environment variables in the manifests and in `deploy/README.md`
+//! against the CLI's definition and help.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use tenure_tests::server_cluster::Outcome;
+
+use super::checks::Findings;
+use super::files::Pod;
+
+/// The variables that the server reads, without their prefix.
+pub const SERVER_VARIABLES: [&str; 6] = [
+    "RAFT_NODE_ID",
+    "RAFT_PATH",
+    "API_ADDR",
+    "CLUSTER_ADDR",
+    "LOG_LEVEL",
+    "LOG_FORMAT",
+];
+/// Parses a pod's arguments and returns the path given to `-config`.
+pub fn config_path(pod: &Pod) -> Outcome<PathBuf> {
+    let args: Vec<&str> = pod.arguments.iter().map(String::as_str).collect();
+    let matches = command_line(&args)?;
+    let (command, matches) = matches.subcommand().ok_or("no command")?;
+    if command != "server" {
+        return Err(format!("the pods run `tenure {command}`"));
+    }
+    let mut paths = matches.get_many::<PathBuf>("config").into_iter().flatten();
+    match (paths.next(), paths.next()) {
+        (Some(path), None) => Ok(path.clone()),
+        _ => Err("expected exactly one -config".to_owned()),
+    }
+}
+
+/// Parses the arguments after `tenure` with the CLI's definition.
+fn command_line(args: &[&str]) -> Outcome<clap::ArgMatches> {
+    // The CLI accepts long flags with one dash, by adding the second.
+    let doubled = args.iter().map(|word| match word.strip_prefix('-') {
+        Some(rest) if rest.len() > 1 && !rest.starts_with('-') => format!("-{word}"),
+        _ => (*word).to_owned(),
+    });
+    let all = std::iter::once("tenure".to_owned()).chain(doubled);
+    let parsed = tenure_cli::definition().try_get_matches_from(all);
+    parsed.map_err(|error| format!("tenure {}: {error}", args.join(" ")))
+}
+
+/// Checks that every `TENURE_` or `VAULT_` variable appears in the help.
+pub fn environment(pod: &Pod, found: &mut Findings) {
+    let mut definition = tenure_cli::definition();
+    let mut help = definition.render_long_help().to_string();
+    if let Some(server) = definition.find_subcommand_mut("server") {
+        let server = server.render_long_help().to_string();
+        for name in SERVER_VARIABLES {
+            for prefix in ["TENURE_", "VAULT_"] {
+                found.expect(server.contains(&format!("{prefix}{name}")), || {
+                    format!("`tenure server -help` does not mention {prefix}{name}")
+                });
+            }
+        }
+        help.push_str(&server);
+    }
+    let known: BTreeSet<&str> = help
+        .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .collect();
+    for (name, _) in &pod.environment {
+        let ours = name.starts_with("TENURE_") || name.starts_with("VAULT_");
+        found.expect(!ours || known.contains(name.as_str()), || {
+            format!("environment: {name} is not a variable that tenure reads")
+        });
+    }
+}
+
+/// Checks that every `tenure` command in the README parses.
+pub fn manual(manual: &str, found: &mut Findings) {
+    let mut code = false;
+    let mut count = 0;
+    for line in manual.replace("\\\n", " ").lines() {
+        if line.starts_with("```") {
+            code = !code;
+            continue;
+        }
+        let args: Vec<&str> = line.split_whitespace().collect();
+        let first = args.first() == Some(&"tenure");
+        let begin = match args.windows(2).position(|two| two == ["--", "tenure"]) {
+            Some(at) => at + 2,
+            None if first => 1,
+            None => continue,
+        };
+        if !code {
+            continue;
+        }
+        let rest = args[begin..].iter().copied();
+        let command: Vec<&str> = rest
+            .take_while(|word| !["|", "<", ">", "#", "&&", ";"].contains(word))
+            .collect();
+        count += 1;
+        if let Err(error) = command_line(&command) {
+            found.0.push(format!("deploy/README.md: {error}"));
+        }
+    }
+    found.expect(count > 5, || {
+        format!("deploy/README.md has {count} commands")
+    });
+}

@@ -1,0 +1,172 @@
+//! Streams close when their token expires or is revoked, when they lose their permission, and when
+//! their node is sealed.
+
+use std::time::Duration;
+
+use tenure_client::proto::{CreateTokenRequest, LeaseRenewal};
+use tenure_client::{Client, KeepAlive, Secret, Watch};
+use tenure_tests::server_cluster::{Outcome, ServerCluster};
+use tokio::time::{Instant, timeout};
+
+use super::{CLOSE_TIMEOUT, grant_lease, open_watch, wait_for_close, watch};
+use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+
+const WATCHER: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }
+path "auth/token/create" { capabilities = ["update"] }"#;
+
+struct Streams {
+    node: usize,
+    watch: Watch,
+    keep_alive: KeepAlive,
+    lease: String,
+}
+
+async fn open(cluster: &ServerCluster, node: usize, token: &Secret) -> Outcome<Streams> {
+    let client = cluster.node(node)?.client_with_token(token);
+    let lease = grant_lease(&client, &format!("ends/{node}"), 3600).await?;
+    let mut keep_alive = client.keep_alive();
+    renew(&mut keep_alive, &lease)
+        .await
+        .map_err(|reason| format!("keep-alive with a valid token: {reason}"))?;
+    Ok(Streams {
+        node,
+        watch: open_watch(watch(&client, "ends", None)).await?,
+        keep_alive,
+        lease,
+    })
+}
+
+async fn renew(keep_alive: &mut KeepAlive, lease: &str) -> Result<(), tenure_client::Error> {
+    let renewal = LeaseRenewal {
+        lease_id: lease.to_owned(),
+        increment: None,
+    };
+    keep_alive.renew(vec![renewal]).await.map(drop)
+}
+
+/// Checks that the token's streams on every node close promptly with `reason`.
+async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> Outcome<()> {
+    let started = Instant::now();
+    // Emit an event so that the streams have work to do. It belongs to another token, so they may
+    // not be allowed to see it.
+    grant_lease(root, "ends/after", 60).await?;
+    for mut open in streams {
+        let node = open.node;
+        let error = wait_for_close(&mut open.watch, CLOSE_TIMEOUT).await;
+        let error = error.map_err(|cause| format!("node {node}: {cause}"))?;
+        ensure(error.reason() == Some(reason), || {
+            format!("node {node}: {error}")
+        })?;
+        if reason == "INVALID_TOKEN" {
+            let error = renew(&mut open.keep_alive, &open.lease).await.err();
+            let error =
+                error.ok_or_else(|| format!("node {node}: a keep-alive stream is still open"))?;
+            ensure(error.reason() == Some(reason), || {
+                format!("node {node}: {error}")
+            })?;
+        }
+    }
+    ensure(started.elapsed() < 3 * CLOSE_TIMEOUT, || {
+        format!("{:?}", started.elapsed())
+    })
+}
+
+/// Covers a revoked token, a child of a revoked token, an expired token and a deleted policy. Fails
+/// if a watch rechecks its caller only when it has events to deliver.
+#[test]
+fn streams_close_with_their_token() {
+    run(
+        "streams::closing::streams_close_with_their",
+        async |scenario| {
+            let cluster = three_nodes(scenario).await?;
+            let root = cluster.client()?;
+            root.write_policy("ends", WATCHER).await.map_err(text)?;
+            let request = |ttl| CreateTokenRequest {
+                policies: vec!["ends".into()],
+                ttl: seconds(ttl),
+                ..token_request("ends")
+            };
+            let open_on_all_nodes = async |token: &Secret| -> Outcome<Vec<Streams>> {
+                let mut streams = Vec::new();
+                for node in 0..3 {
+                    streams.push(open(&cluster, node, token).await?);
+                }
+                Ok(streams)
+            };
+            let (leaf, _) = create_token(&root, request(3600)).await?;
+            let streams = open_on_all_nodes(&leaf).await?;
+            root.revoke_token(&leaf).await.map_err(text)?;
+            check_all_close(streams, &root, "INVALID_TOKEN")
+                .await
+                .map_err(|reason| format!("leaf: {reason}"))?;
+
+            let (parent, _) = create_token(&root, request(3600)).await?;
+            let (child, _) =
+                create_token(&cluster.node(1)?.client_with_token(&parent), request(3600)).await?;
+            let streams = open_on_all_nodes(&child).await?;
+            root.revoke_token(&parent).await.map_err(text)?;
+            check_all_close(streams, &root, "INVALID_TOKEN")
+                .await
+                .map_err(|reason| format!("tree: {reason}"))?;
+
+            // The TTL is long enough to open all streams on a busy machine.
+            let (brief, _) = create_token(&root, request(15)).await?;
+            let streams = open_on_all_nodes(&brief).await?;
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            check_all_close(streams, &root, "INVALID_TOKEN")
+                .await
+                .map_err(|reason| format!("expiry: {reason}"))?;
+
+            // The `default` policy would still allow watching the token's own leases.
+            let without = CreateTokenRequest {
+                no_default_policy: true,
+                ..request(3600)
+            };
+            let (restricted, _) = create_token(&root, without).await?;
+            let streams = open_on_all_nodes(&restricted).await?;
+            root.delete_policy("ends").await.map_err(text)?;
+            check_all_close(streams, &root, "PERMISSION_DENIED")
+                .await
+                .map_err(|reason| format!("policy: {reason}"))
+        },
+    );
+}
+
+/// Sealing a node closes its streams, and clients resume them on another node.
+#[test]
+fn streams_close_when_their_node_is_sealed() {
+    run(
+        "streams::closing::streams_close_when_their",
+        async |scenario| {
+            let mut cluster = three_nodes(scenario).await?;
+            let standby = cluster.standby().await?;
+            let third = 3 - standby - cluster.wait_active().await?;
+            let mut pinned = open_watch(watch(&cluster.root_at(standby)?, "node", None)).await?;
+            let mut moving = open_watch(watch(
+                &cluster.client_for_nodes(&[standby, third])?,
+                "node",
+                None,
+            ))
+            .await?;
+            cluster.root_at(standby)?.seal().await.map_err(text)?;
+            // A client with only this node retries until its deadline.
+            let error = wait_for_close(&mut pinned, Duration::from_secs(15)).await?;
+            ensure(error.reason() == Some("SEALED"), || error.to_string())?;
+            let id = grant_lease(&cluster.root_at(third)?, "node/moved", 60).await?;
+            let actual = timeout(Duration::from_secs(10), async {
+                loop {
+                    let message = moving.next().await.map_err(text)?;
+                    if !message.events.is_empty() {
+                        return Ok::<_, String>(super::summaries(&message.events));
+                    }
+                }
+            });
+            let actual = actual
+                .await
+                .map_err(|_| "the watch did not resume on another node")??;
+            ensure(actual == [format!("granted {id}")], || {
+                format!("{actual:?}")
+            })
+        },
+    );
+}
