@@ -5,11 +5,10 @@ pub(super) fn script(generated: &str) -> String {
     // With `-s`, `_arguments` would read `-force` as the short flags `-f -o -r -c -e`.
     let generated = generated.replace("_arguments_options=(-s ", "_arguments_options=(");
     let mut script = String::new();
-    for line in generated.lines() {
-        for line in single_dash_spec(line).as_deref().into_iter().chain([line]) {
-            script.push_str(line);
-            script.push('\n');
-        }
+    // Each spec ends with a line continuation, and may itself span several lines.
+    for spec in generated.split_inclusive(" \\\n") {
+        script.extend(single_dash_spec(spec));
+        script.push_str(spec);
     }
     script
 }
@@ -30,6 +29,12 @@ fn single_dash_spec(line: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn multiline_specs_are_copied_whole() {
+        let spec = "-format=[x]:F:((a\nb))' \\\n";
+        assert_eq!(script(&format!("'-{spec}")), format!("'{spec}'-{spec}"));
+    }
 
     #[test]
     fn only_long_flags_are_copied() {
