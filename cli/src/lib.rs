@@ -16,6 +16,7 @@ mod failure;
 mod help;
 mod moved;
 mod output;
+mod progress;
 #[cfg(test)]
 mod reference;
 mod secret_input;

@@ -9,6 +9,7 @@ use super::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{keys_report, print_warnings},
+    progress::{Progress, Unit},
 };
 
 /// Keys per request.
@@ -92,9 +93,11 @@ async fn all(
 ) -> Result<(Vec<String>, Vec<String>), Failure> {
     let mut warnings = BTreeSet::new();
     let (mut keys, mut page_token) = (Vec::new(), String::new());
+    let progress = Progress::start("Listing keys", Unit::Items);
     loop {
         let page = page(levels, client, path, &page_token).await;
         let (more, next, page_warnings) = page.map_err(|error| Failure::call("listing", &error))?;
+        progress.counter().add(more.len());
         keys.extend(more);
         warnings.extend(page_warnings);
         if keys.len() > NAMES_MAX {

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     failure::{Failure, code},
     output::{lease_count_report, print_warnings},
+    progress,
 };
 
 /// Flags of `tenure lease count`.
@@ -50,10 +51,12 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
         Some(By::Path) => CountLeasesBy::Path,
         Some(By::Role) => CountLeasesBy::Role,
     };
-    let mut total = client
-        .count_leases_with_response(path(&args.prefix), by)
-        .await
-        .map_err(|error| Failure::call("counting leases", &error))?;
+    let mut total = progress::wait(
+        "Counting leases",
+        client.count_leases_with_response(path(&args.prefix), by),
+    )
+    .await
+    .map_err(|error| Failure::call("counting leases", &error))?;
     total.groups.truncate(args.top);
     print_warnings(&total.warnings, context.console);
     args.common.output.show(

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     failure::{Failure, code},
     output::{leases_report, print_warnings},
+    progress::{Progress, Unit},
 };
 
 /// Leases per request.
@@ -39,6 +40,8 @@ pub(crate) struct ListArgs {
 pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let (mut leases, mut page_token) = (Vec::new(), String::new());
+    let mut warnings = Vec::new();
+    let progress = Progress::start("Listing leases", Unit::Items);
     let more = loop {
         let prefix = path(&args.prefix);
         let page = match args.readable {
@@ -50,8 +53,9 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         };
         let page = page.map_err(|error| Failure::call("listing leases", &error))?;
         if page_token.is_empty() {
-            print_warnings(&page.warnings, context.console);
+            warnings = page.warnings;
         }
+        progress.counter().add(page.leases.len());
         leases.extend(page.leases);
         page_token = page.next_page_token;
         let over = leases.len() > args.limit.get();
@@ -59,6 +63,8 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
             break over || !page_token.is_empty();
         }
     };
+    drop(progress);
+    print_warnings(&warnings, context.console);
     leases.truncate(args.limit.get());
     if leases.is_empty() {
         // As in Vault, an empty list prints a message and exits with 2.

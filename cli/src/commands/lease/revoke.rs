@@ -8,6 +8,7 @@ use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},
     output::print_warnings,
+    progress,
 };
 
 /// Flags of `tenure lease revoke`.
@@ -38,18 +39,23 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     let client = args.connection.client(context.env, context.console)?;
     let target = path(&args.id);
     if !args.prefix {
-        let revoked = client.revoke_lease(target).await;
+        let revoked = progress::wait("Revoking lease", client.revoke_lease(target)).await;
         revoked.map_err(|error| Failure::call("revoking lease", &error))?;
         context.console.line("Success! Revoked lease")?;
         return Ok(code::OK);
     }
     let response = match args.force {
         // It requires sudo, so it always covers every token's leases.
-        true => client
-            .revoke_force(target)
+        true => progress::wait("Revoking leases", client.revoke_force(target))
             .await
             .map(|()| RevokePrefixResponse::default()),
-        false => client.revoke_prefix_with_response(target).await,
+        false => {
+            progress::wait(
+                "Revoking leases",
+                client.revoke_prefix_with_response(target),
+            )
+            .await
+        }
     };
     let response = response.map_err(|error| Failure::call("revoking leases", &error))?;
     print_warnings(&response.warnings, context.console);

@@ -13,6 +13,7 @@ use super::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{mounts_report, print_warnings},
+    progress,
 };
 
 /// The path prefix of auth mounts.
@@ -136,8 +137,7 @@ fn options(version: Option<u32>, words: &[String]) -> Result<BTreeMap<String, St
 async fn disable(kind: Kind, args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let (path, name) = (trimmed(&args.path), kind.name());
-    let unmounted = client
-        .unmount(&kind.path(path))
+    let unmounted = progress::wait("Disabling mount", client.unmount(&kind.path(path)))
         .await
         .map_err(|error| Failure::call(&format!("disabling {name}"), &error))?;
     let told = format!("Success! Disabled the {name} (if it existed) at: {path}/");
@@ -171,10 +171,12 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
 async fn remount(kind: Kind, args: MoveArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let (from, to, name) = (trimmed(&args.from), trimmed(&args.to), kind.name());
-    client
-        .remount(&kind.path(from), &kind.path(to))
-        .await
-        .map_err(|error| Failure::call(&format!("moving {name}"), &error))?;
+    progress::wait(
+        "Moving mount",
+        client.remount(&kind.path(from), &kind.path(to)),
+    )
+    .await
+    .map_err(|error| Failure::call(&format!("moving {name}"), &error))?;
     let told = format!("Success! Moved {name} {from}/ to: {to}/");
     context.console.line(&told)?;
     Ok(code::OK)

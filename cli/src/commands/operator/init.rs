@@ -15,6 +15,7 @@ use super::{
 use crate::{
     failure::{Failure, code},
     output::Report,
+    progress,
 };
 
 /// Flags of `tenure operator init`.
@@ -107,8 +108,7 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
             ..with_keys
         }
     };
-    let keys = client
-        .init_with(request)
+    let keys = progress::wait("Initializing", client.init_with(request))
         .await
         .map_err(|error| Failure::call("initializing", &error))?;
     let threshold = if opens_itself {

@@ -19,6 +19,7 @@ use crate::{
     duration,
     failure::{Failure, code},
     output::{Envelope, Report, columns, key_values, time},
+    progress,
     secret_input::Source,
 };
 
@@ -137,8 +138,7 @@ async fn join(args: JoinArgs, context: &mut Context<'_>) -> Result<(), Failure> 
         }
     };
     let client = args.connection.anonymous(context.env)?;
-    let node_id = client
-        .join(&args.peers, token.as_ref())
+    let node_id = progress::wait("Joining cluster", client.join(&args.peers, token.as_ref()))
         .await
         .map_err(|error| Failure::call("joining", &error))?;
     let text = match node_id {
@@ -265,8 +265,7 @@ async fn remove_peer(args: RemovePeerArgs, context: &mut Context<'_>) -> Result<
         (None, name) => Peer::Name(name.unwrap_or_default()),
     };
     let client = args.connection.client(context.env, context.console)?;
-    client
-        .remove_peer(peer)
+    progress::wait("Removing peer", client.remove_peer(peer))
         .await
         .map_err(|error| Failure::call("removing peer", &error))?;
     context.console.line("Peer removed successfully!")

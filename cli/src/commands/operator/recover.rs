@@ -12,6 +12,7 @@ use super::super::Context;
 use crate::{
     failure::Failure,
     output::{key_values, time},
+    progress,
 };
 
 /// Flags of `tenure operator raft recover`.
@@ -34,7 +35,9 @@ pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<
         return Err(Failure::local("Nothing was changed."));
     }
     let name = survivor.name().to_owned();
-    recover(survivor).await.map_err(|e| failed(&e))?;
+    progress::wait("Recovering", recover(survivor))
+        .await
+        .map_err(|e| failed(&e))?;
     context.console.line(&format!(
         "Success! {name} is now the only member of its cluster. Start and unseal it, then \
          rejoin the other nodes, each with an empty data directory."

@@ -21,6 +21,7 @@ use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},
     output::{OutputArgs, Report, key_values, time},
+    progress::{Progress, Unit},
 };
 
 /// The read buffer size.
@@ -108,12 +109,14 @@ async fn save_to(client: &Client, path: &Path) -> Result<Summary, Failure> {
     let call = |error: &_| Failure::call("saving the snapshot", error);
     // Create the file first, so that an unwritable directory fails before the download starts.
     let mut partial = Partial::create(path).map_err(failed)?;
+    let progress = Progress::start("Saving snapshot", Unit::Bytes);
     let mut snapshot = client.save_snapshot().await.map_err(|e| call(&e))?;
     let mut decoder = Decoder::default();
     while let Some(piece) = snapshot.piece().await.map_err(|e| call(&e))? {
         let piece = piece.as_ref();
         follow(&mut decoder, piece).map_err(|error| not_one(path, &error))?;
         partial.file.write_all(piece).map_err(failed)?;
+        progress.counter().add(piece.len());
     }
     let summary = decoder.finish().map_err(|error| not_one(path, &error))?;
     partial.keep(path).map_err(failed)?;
@@ -184,10 +187,13 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
     // Reject a corrupt or truncated file before uploading it.
     summary_of(&args.file)?;
     let path = args.file.clone();
+    let progress = Progress::start("Restoring snapshot", file_size(&path));
+    let counter = progress.counter().clone();
     let restored = client
-        .restore_snapshot(args.force, move || File::open(&path))
+        .restore_snapshot(args.force, move || Ok(counter.track(File::open(&path)?)))
         .await
         .map_err(|error| Failure::call("restoring the snapshot", &error))?;
+    drop(progress);
     let body = RestoreBody {
         revision: restored.revision,
         snapshot_revision: restored.snapshot_revision,
@@ -264,12 +270,18 @@ fn shown(ms: u64) -> String {
     })
 }
 
+/// Returns the unit for the progress of reading the file at `path`.
+fn file_size(path: &Path) -> Unit {
+    fs::metadata(path).map_or(Unit::Bytes, |metadata| Unit::BytesOf(metadata.len()))
+}
+
 /// Verifies a snapshot file, saved by this CLI or by a Vault client, and returns its summary.
 fn summary_of(path: &Path) -> Result<Summary, Failure> {
     let failed = |error: std::io::Error| {
         Failure::local(format!("Error reading {}: {error}", path.display()))
     };
-    let mut file = File::open(path).map_err(failed)?;
+    let progress = Progress::start("Verifying snapshot", file_size(path));
+    let mut file = progress.counter().track(File::open(path).map_err(failed)?);
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     let mut buffer = vec![0; READ_BYTES];
     loop {

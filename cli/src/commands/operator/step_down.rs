@@ -6,6 +6,7 @@ use super::super::Context;
 use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},
+    progress,
 };
 
 /// Flags of `tenure operator step-down`.
@@ -17,8 +18,7 @@ pub(crate) struct StepDownArgs {
 
 pub(crate) async fn run(args: StepDownArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = args.connection.client(context.env, context.console)?;
-    client
-        .step_down()
+    progress::wait("Stepping down", client.step_down())
         .await
         .map_err(|error| Failure::call("stepping down", &error))?;
     context

@@ -13,6 +13,7 @@ use crate::{
     duration,
     failure::{Failure, code},
     output::tokens_report,
+    progress::{Progress, Unit},
 };
 
 /// Tokens per request.
@@ -82,9 +83,11 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         ancestor: String::new(),
     };
     let mut tokens = Vec::new();
+    let progress = Progress::start("Listing tokens", Unit::Items);
     let more = loop {
         let page = client.list_tokens(asked.clone()).await;
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
+        progress.counter().add(page.tokens.len());
         tokens.extend(page.tokens);
         asked.page_token = page.next_page_token;
         let over = tokens.len() > args.limit.get();
@@ -92,6 +95,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
             break over || !asked.page_token.is_empty();
         }
     };
+    drop(progress);
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
         // As in Vault, an empty list prints a message and exits with 2.

@@ -12,6 +12,7 @@ use super::super::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::tree_report,
+    progress::{Progress, Unit},
 };
 
 /// Tokens per request.
@@ -40,9 +41,11 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
         ..ListAccessorsRequest::default()
     };
     let mut tokens = Vec::new();
+    let progress = Progress::start("Listing tokens", Unit::Items);
     let more = loop {
         let page = client.list_tokens(asked.clone()).await;
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
+        progress.counter().add(page.tokens.len());
         tokens.extend(page.tokens);
         asked.page_token = page.next_page_token;
         let over = tokens.len() > args.limit.get();
@@ -50,6 +53,7 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
             break over || !asked.page_token.is_empty();
         }
     };
+    drop(progress);
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
         return Err(Failure::nothing("No tokens found"));
