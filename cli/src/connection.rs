@@ -46,6 +46,18 @@ pub(crate) struct ConnectionArgs {
     pub(crate) tls_server_name: Option<String>,
 }
 
+/// The TLS settings from the flags and the environment.
+#[derive(Debug, Default)]
+pub(crate) struct TlsSettings {
+    /// The path of the CA certificates. It takes precedence over `ca_pem`.
+    pub(crate) ca_cert: Option<String>,
+    /// The CA certificates themselves.
+    pub(crate) ca_pem: Option<String>,
+    pub(crate) client_cert: Option<String>,
+    pub(crate) client_key: Option<String>,
+    pub(crate) server_name: Option<String>,
+}
+
 impl ConnectionArgs {
     /// Returns a client that sends the token from the environment or the token file, if there is
     /// one.
@@ -56,6 +68,18 @@ impl ConnectionArgs {
     /// Returns a client that sends no token.
     pub(crate) fn anonymous(&self, env: &Env) -> Result<Client, Failure> {
         self.build(env, None)
+    }
+
+    /// Returns the TLS settings. Flags take precedence over the environment.
+    pub(crate) fn tls(&self, env: &Env) -> TlsSettings {
+        let setting = |flag: &Option<String>, name| flag.clone().or_else(|| env.setting(name));
+        TlsSettings {
+            ca_cert: setting(&self.ca_cert, "CACERT"),
+            ca_pem: env.setting("CACERT_BYTES"),
+            client_cert: setting(&self.client_cert, "CLIENT_CERT"),
+            client_key: setting(&self.client_key, "CLIENT_KEY"),
+            server_name: setting(&self.tls_server_name, "TLS_SERVER_NAME"),
+        }
     }
 
     fn build(&self, env: &Env, token: Option<Secret>) -> Result<Client, Failure> {
@@ -72,16 +96,14 @@ impl ConnectionArgs {
             .note_request_ids();
         let unreadable =
             |path: &str, error| Failure::local(format!("Error reading {path}: {error}"));
-        if let Some(path) = self.ca_cert.clone().or_else(|| env.setting("CACERT")) {
+        let tls = self.tls(env);
+        if let Some(path) = tls.ca_cert {
             let pem = fs::read(&path).map_err(|error| unreadable(&path, error))?;
             builder = builder.ca_pem(pem);
-        } else if let Some(pem) = env.setting("CACERT_BYTES") {
+        } else if let Some(pem) = tls.ca_pem {
             builder = builder.ca_pem(pem);
         }
-        let certificate = self.client_cert.clone();
-        let certificate = certificate.or_else(|| env.setting("CLIENT_CERT"));
-        let key = self.client_key.clone();
-        match (certificate, key.or_else(|| env.setting("CLIENT_KEY"))) {
+        match (tls.client_cert, tls.client_key) {
             (None, None) => {}
             (Some(certificate), Some(key)) => {
                 let pem = fs::read(&certificate);
@@ -94,8 +116,7 @@ impl ConnectionArgs {
                 return Err(Failure::local(message));
             }
         }
-        let name = self.tls_server_name.clone();
-        if let Some(name) = name.or_else(|| env.setting("TLS_SERVER_NAME")) {
+        if let Some(name) = tls.server_name {
             builder = builder.tls_server_name(name);
         }
         if let Some(token) = token {

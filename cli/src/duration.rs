@@ -54,6 +54,13 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs(total))
 }
 
+/// Returns a duration flag in seconds, or `None` if it is omitted or 0.
+pub(crate) fn nonzero_seconds(duration: Option<Duration>) -> Option<u64> {
+    duration
+        .map(|duration| duration.as_secs())
+        .filter(|seconds| *seconds > 0)
+}
+
 /// Formats seconds as Vault's tables do: 768h, 1h30m, 59m59s, 0s.
 pub(crate) fn show(seconds: i64) -> String {
     let sign = if seconds < 0 { "-" } else { "" };

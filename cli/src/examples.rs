@@ -42,14 +42,14 @@ fn last_invocation(example: &str) -> &str {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use std::ffi::OsString;
 
     use super::*;
     use crate::help::all_commands;
 
     /// Returns the arguments of each `tenure` command in an example, without redirections.
-    pub(crate) fn invocations(example: &str) -> Vec<Vec<OsString>> {
+    fn invocations(example: &str) -> Vec<Vec<OsString>> {
         let lines = example.lines().filter(|line| !line.starts_with('#'));
         let commands = lines.flat_map(|line| line.split(" | "));
         let commands = commands.filter(|command| command.starts_with("tenure "));

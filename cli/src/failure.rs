@@ -1,6 +1,8 @@
 //! Command failures: the error message and the exit code.
 
-use tenure_client::{Code, Error, ErrorKind};
+use tenure_client::{Error, ErrorKind};
+
+use crate::hint;
 
 /// Exit codes. Scripts rely on them.
 pub(crate) mod code {
@@ -60,7 +62,7 @@ impl Failure {
 
     /// Appends a troubleshooting hint for `error`, if there is one.
     pub(crate) fn with_hint(self, error: &Error) -> Self {
-        match hint(error) {
+        match hint::for_error(error) {
             Some(hint) => self.with_note(hint),
             None => self,
         }
@@ -82,39 +84,4 @@ impl Failure {
     pub(crate) fn message(&self) -> Option<&str> {
         self.message.as_deref()
     }
-}
-
-/// Returns a troubleshooting hint for common errors.
-fn hint(error: &Error) -> Option<&'static str> {
-    let message = error.message();
-    if error.kind() == ErrorKind::Connect {
-        if message.contains("InvalidContentType") {
-            return Some(
-                "The server does not appear to use TLS (a dev server does not). Use http:// \
-                 in TENURE_ADDR or -address.",
-            );
-        }
-        if message.contains("UnknownIssuer") || message.contains("certificates found") {
-            return Some(
-                "The server's certificate is not signed by a trusted CA. Set the CA \
-                 certificate with -ca-cert or TENURE_CACERT.",
-            );
-        }
-        if message.contains("not valid for name") || message.contains("NotValidForName") {
-            return Some(
-                "The server's certificate is not valid for this host name. Set the expected \
-                 name with -tls-server-name or TENURE_TLS_SERVER_NAME.",
-            );
-        }
-        if message.contains("Connection refused") {
-            return Some(
-                "No server is listening at this address. Check -address, TENURE_ADDR and \
-                 VAULT_ADDR.",
-            );
-        }
-    }
-    (error.code() == Code::Unauthenticated).then_some(
-        "Check your token. It is read from TENURE_TOKEN, VAULT_TOKEN, ~/.tenure-token or \
-         ~/.vault-token, in that order.",
-    )
 }

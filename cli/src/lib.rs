@@ -14,6 +14,7 @@ mod env;
 mod examples;
 mod failure;
 mod help;
+mod hint;
 mod moved;
 mod output;
 mod progress;
@@ -30,7 +31,10 @@ use clap::{
 };
 
 use crate::{
-    commands::Command,
+    commands::{
+        Command,
+        dry_run::{self, DryRun},
+    },
     console::Console,
     env::Env,
     failure::{Failure, code},
@@ -83,13 +87,20 @@ writes, and then from ~/.vault-token.";
 pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     let mut console = Console::new();
     let argv = args::double_dashes(argv);
-    let matches = definition().try_get_matches_from(&argv);
-    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => cli,
+    let mut root = definition();
+    let parsed = root
+        .try_get_matches_from_mut(&argv)
+        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
+    let (cli, matches) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) => return usage(&error, argv.len(), &mut console),
     };
     let env = Env::process();
-    match commands::run(cli.command, &env, &mut console) {
+    let result = match DryRun::from_matches(&root, &matches) {
+        Some(dry_run) => dry_run.run(cli.command, &env, &mut console),
+        None => commands::run(cli.command, &env, &mut console),
+    };
+    match result {
         Ok(code) => code,
         Err(failure) => report(&failure, &mut console),
     }
@@ -136,5 +147,5 @@ pub fn definition() -> clap::Command {
 
 /// Like [`definition`], for documents that format the examples themselves.
 fn definition_without_examples() -> clap::Command {
-    Cli::command()
+    help::map_leaves(Cli::command(), "tenure", &dry_run::add_flags)
 }

@@ -758,10 +758,31 @@ async fn tls_is_verified_and_a_mistake_gets_a_hint() {
     let output = setup.run(&["status", "-tls-server-name=localhost"]).await;
     assert_eq!(code(&output), 0, "{}", err(&output));
 
+    let without_tls = format!("http://{}", server.address);
+    let output = setup.run(&["status", "-address", &without_tls]).await;
+    assert_eq!(code(&output), 1);
+    assert!(err(&output).contains("use https://"), "{}", err(&output));
+
     let plain = format!("https://{}", setup.server.address);
     let output = setup.run(&["status", "-address", &plain]).await;
     assert_eq!(code(&output), 1);
     assert!(err(&output).contains("http://"), "{}", err(&output));
+}
+
+#[tokio::test]
+async fn errors_without_a_quorum_include_a_hint() {
+    let setup = Setup::new().await;
+    for (status, reason) in [
+        (Code::Unavailable, "NO_ACTIVE_NODE"),
+        (Code::DeadlineExceeded, "TIMEOUT"),
+    ] {
+        setup
+            .fake()
+            .push(Step::Fail(refusal(status, reason, Some("maybe"))));
+        let output = setup.run(&["token", "revoke", "-self"]).await;
+        assert_eq!(code(&output), 2);
+        assert!(err(&output).contains("lost quorum"), "{}", err(&output));
+    }
 }
 
 #[tokio::test]

@@ -41,15 +41,15 @@ pub(crate) struct ListArgs {
 pub(crate) struct EnableArgs {
     /// Device type: file or stdout
     #[arg(value_name = "TYPE")]
-    kind: String,
+    pub(super) kind: String,
 
     /// Device options, such as file_path=/var/log/tenure/audit.log
     #[arg(value_name = "KEY=VALUE")]
-    options: Vec<String>,
+    pub(super) options: Vec<String>,
 
     /// Device name. Default: the type
     #[arg(long, value_name = "PATH")]
-    path: Option<String>,
+    pub(super) path: Option<String>,
 
     /// Description of the device
     #[arg(
@@ -58,7 +58,7 @@ pub(crate) struct EnableArgs {
         default_value = "",
         hide_default_value = true
     )]
-    description: String,
+    pub(super) description: String,
 
     /// Accepted for compatibility with Vault. Every audit device is local to its node
     #[arg(long)]
@@ -73,7 +73,7 @@ pub(crate) struct EnableArgs {
 pub(crate) struct DisableArgs {
     /// Device name
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -84,11 +84,11 @@ pub(crate) struct DisableArgs {
 pub(crate) struct HashArgs {
     /// Device name
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     /// Value to hash
     #[arg(value_name = "INPUT")]
-    input: String,
+    pub(super) input: String,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -122,13 +122,18 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     Ok(code::OK)
 }
 
-async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let options = args.options.iter().map(|option| {
+/// Parses the `key=value` options of a device.
+pub(super) fn parse_options(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let options = arguments.iter().map(|option| {
         let parts = option.split_once('=');
         let parts = parts.map(|(name, value)| (name.to_owned(), value.to_owned()));
         parts.ok_or_else(|| Failure::local("Error: options must have the form key=value"))
     });
-    let options = options.collect::<Result<BTreeMap<_, _>, _>>()?;
+    options.collect()
+}
+
+async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
+    let options = parse_options(&args.options)?;
     let path = trimmed(args.path.as_deref().unwrap_or(&args.kind));
     let device = AuditDevice {
         path: path.to_owned(),

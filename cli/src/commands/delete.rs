@@ -10,7 +10,7 @@ use crate::failure::Failure;
 pub(crate) struct DeleteArgs {
     /// Path to delete
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     #[command(flatten)]
     common: CommonArgs,

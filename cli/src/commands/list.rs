@@ -31,7 +31,7 @@ pub(crate) enum Levels {
 pub(crate) struct ListArgs {
     /// Path to list, such as secret/metadata/
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     #[command(flatten)]
     common: CommonArgs,

@@ -6,6 +6,8 @@ mod audit;
 mod auth;
 mod completion;
 mod delete;
+pub(crate) mod dry_run;
+mod http_request;
 mod kv;
 mod lease;
 mod list;

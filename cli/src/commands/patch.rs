@@ -11,12 +11,12 @@ use crate::{data_input, failure::Failure};
 pub(crate) struct PatchArgs {
     /// Path to patch
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     /// Fields to update: key=value, key=@file or key=-, or @file or - for a JSON object. A JSON
     /// null removes a field
-    #[arg(value_name = "KEY=VALUE", allow_hyphen_values = true, required = true)]
-    data: Vec<String>,
+    #[arg(value_name = "KEY=VALUE", required = true)]
+    pub(super) data: Vec<String>,
 
     #[command(flatten)]
     common: CommonArgs,

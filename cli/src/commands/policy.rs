@@ -36,11 +36,11 @@ pub(crate) enum PolicyCommand {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct WriteArgs {
     /// Policy name
-    name: String,
+    pub(super) name: String,
 
     /// Policy file (HCL or JSON), or - for standard input
     #[arg(value_name = "FILE|-")]
-    file: String,
+    pub(super) file: String,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -50,7 +50,7 @@ pub(crate) struct WriteArgs {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct NameArgs {
     /// Policy name
-    name: String,
+    pub(super) name: String,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -142,7 +142,7 @@ fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     Ok(code::OK)
 }
 
-fn text_of(file: &str) -> Result<String, Failure> {
+pub(super) fn text_of(file: &str) -> Result<String, Failure> {
     let mut text = String::new();
     let read = match file {
         "-" => io::stdin()

@@ -14,11 +14,11 @@ use crate::{
 pub(crate) struct ReadArgs {
     /// Path to read, such as secret/data/app
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     /// Request parameters, if the endpoint takes any
     #[arg(value_name = "KEY=VALUE")]
-    parameters: Vec<String>,
+    pub(super) parameters: Vec<String>,
 
     #[command(flatten)]
     common: CommonArgs,

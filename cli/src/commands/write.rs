@@ -1,5 +1,7 @@
 //! `tenure write`.
 
+use std::time::Duration;
+
 use clap::Args;
 use tenure_client::proto::{Auth, ReadResponse, WrapInfo, WriteRequest, WriteResponse};
 
@@ -15,10 +17,10 @@ use crate::{
 pub(crate) struct WriteArgs {
     /// Path to write
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     /// Fields to write: key=value, key=@file or key=-, or @file or - for a JSON object
-    #[arg(value_name = "KEY=VALUE", allow_hyphen_values = true)]
+    #[arg(value_name = "KEY=VALUE")]
     data: Vec<String>,
 
     /// Allow a write without any fields
@@ -29,13 +31,29 @@ pub(crate) struct WriteArgs {
     common: CommonArgs,
 }
 
-pub(crate) async fn run(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    if args.data.is_empty() && !args.force {
-        return Err(Failure::local(
-            "Error: specify at least one field, or use -force to write without data",
-        ));
+impl WriteArgs {
+    /// Reads the fields and returns them as a JSON object.
+    pub(super) async fn body(&self) -> Result<String, Failure> {
+        if self.data.is_empty() && !self.force {
+            return Err(Failure::local(
+                "Error: specify at least one field, or use -force to write without data",
+            ));
+        }
+        data_input::object(&data_input::fields(&self.data).await?)
     }
-    let data = data_input::object(&data_input::fields(&args.data).await?)?;
+}
+
+/// Returns the wrapping TTL for `path` if the user sets none. `sys/wrapping/wrap` requires one,
+/// and Vault's CLI defaults to five minutes.
+pub(super) fn default_wrap_ttl(path: &str) -> Option<Duration> {
+    (path.trim_matches('/') == "sys/wrapping/wrap").then_some(Duration::from_secs(300))
+}
+
+pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
+    let data = args.body().await?;
+    if let Some(default) = default_wrap_ttl(&args.path) {
+        args.common.wrap_ttl = args.common.wrap_ttl(context.env)?.or(Some(default));
+    }
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
     // Built-in paths accept request IDs only through their own gRPC services.

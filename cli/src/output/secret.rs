@@ -30,6 +30,28 @@ fn rows(fields: &Fields) -> Vec<(String, String)> {
         .collect()
 }
 
+/// Like [`rows`], but formats seconds as durations (`2h`), as Vault's tables do.
+fn rows_with_durations(fields: &Fields) -> Vec<(String, String)> {
+    let row = |(key, value): &(String, Answer)| {
+        let seconds = match value {
+            Answer::Number(number) if is_duration(key) => number.get().parse().ok(),
+            _ => None,
+        };
+        (
+            key.clone(),
+            seconds.map_or_else(|| value.plain(), duration::show),
+        )
+    };
+    fields.0.iter().map(row).collect()
+}
+
+/// Returns whether a field holds seconds. Responses are untyped, so Vault goes by the name.
+fn is_duration(key: &str) -> bool {
+    let last_word = key.rsplit('_').next();
+    matches!(last_word, Some("ttl" | "period" | "duration"))
+        || matches!(key, "lease_max" | "ttl_max")
+}
+
 /// Builds the output of `read`, and of a `write` that returns data.
 pub(crate) fn data_report(
     data: &[u8],
@@ -38,7 +60,7 @@ pub(crate) fn data_report(
     request_id: Option<String>,
 ) -> Result<Report<Shown, Fields>, Failure> {
     let data = object(data)?;
-    let mut table = rows(&data);
+    let mut table = rows_with_durations(&data);
     let seconds = lease_duration.map_or(0, |duration| duration.seconds);
     if lease_duration.is_some() {
         table.insert(0, ("refresh_interval".into(), duration::show(seconds)));
@@ -66,7 +88,7 @@ pub(crate) fn leased_report(
     ];
     let lease = lease.map(|(key, value)| (key.to_owned(), value));
     let mut report = data_report(&read.data, None, read.warnings, request_id)?;
-    report.table = key_values(&[lease.to_vec(), rows(&report.fields)].concat());
+    report.table = key_values(&[lease.to_vec(), rows_with_durations(&report.fields)].concat());
     // For `-field`. A field of the secret with the same name comes later, and so takes precedence.
     let lease = [
         ("lease_id", json!(read.lease_id)),
@@ -235,6 +257,30 @@ fn cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tables_format_seconds_as_durations_and_fields_keep_the_number() {
+        let data = br#"{"a_ttl":7200,"b_ttl":"7200","c_ttl":1.5,"period":90,"shuttl":60}"#;
+        let report = data_report(data, None, Vec::new(), None).unwrap();
+        let values = report.table.lines().skip(2);
+        let values: Vec<_> = values.filter_map(|row| row.rsplit(' ').next()).collect();
+        assert_eq!(values, ["2h", "7200", "1.5", "1m30s", "60"]);
+        assert_eq!(report.fields.get("a_ttl").unwrap().plain(), "7200");
+    }
+
+    #[test]
+    fn lease_fields_can_be_selected() {
+        let response = proto::ReadResponse {
+            data: br#"{"username":"u"}"#.to_vec(),
+            lease_id: "database/creds/r/1".into(),
+            ..Default::default()
+        };
+        let fields = leased_report(response, None).unwrap().fields;
+        assert_eq!(
+            fields.get("lease_id").unwrap().plain(),
+            "database/creds/r/1"
+        );
+    }
 
     #[test]
     fn a_secret_is_shown_digit_by_digit() {

@@ -15,10 +15,10 @@ use crate::{
 pub(crate) struct GetArgs {
     /// Version to read. Default: the latest
     #[arg(long, value_name = "NUMBER")]
-    version: Option<u64>,
+    pub(super) version: Option<u64>,
 
     #[command(flatten)]
-    path: PathArgs,
+    pub(super) path: PathArgs,
 }
 
 /// Flags of `tenure kv rollback`.
@@ -35,17 +35,17 @@ pub(crate) struct RollbackArgs {
 /// A secret version in a read response. The data stays raw JSON, so that numbers keep their
 /// precision.
 #[derive(Deserialize)]
-struct Shown {
-    data: Box<RawValue>,
-    metadata: Metadata,
+pub(super) struct Shown {
+    pub(super) data: Box<RawValue>,
+    pub(super) metadata: Metadata,
 }
 
 #[derive(Deserialize)]
-struct Metadata {
-    version: u64,
+pub(super) struct Metadata {
+    pub(super) version: u64,
 }
 
-fn parse(data: &[u8]) -> Result<Shown, Failure> {
+pub(super) fn parse(data: &[u8]) -> Result<Shown, Failure> {
     serde_json::from_slice(data)
         .map_err(|_| Failure::local("Error: the server's response is not a valid secret version"))
 }
@@ -68,7 +68,10 @@ pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, 
     })
 }
 
-async fn read(location: &SecretLocation, version: u64) -> Result<(Vec<u8>, bool), Failure> {
+pub(super) async fn read(
+    location: &SecretLocation,
+    version: u64,
+) -> Result<(Vec<u8>, bool), Failure> {
     let parameters = match version {
         0 => String::new(),
         version => json!({ "version": version }).to_string(),
@@ -84,11 +87,7 @@ async fn read(location: &SecretLocation, version: u64) -> Result<(Vec<u8>, bool)
 pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let location = args.path.find(context).await?;
     location.versioned()?;
-    // These reads are intermediate steps, so they must not be wrapped.
-    let known = SecretLocation {
-        client: location.client.without_wrapping(),
-        ..location.clone()
-    };
+    let known = location.without_wrapping();
     let (latest, _) = read(&known, 0).await?;
     let current = parse(&latest)?.metadata.version;
     let (old, deleted) = read(&known, args.version).await?;

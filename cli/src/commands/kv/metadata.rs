@@ -50,11 +50,22 @@ pub(crate) struct SetArgs {
     remove_custom_metadata: Vec<String>,
 
     #[command(flatten)]
-    path: PathArgs,
+    pub(super) path: PathArgs,
 }
 
 impl SetArgs {
-    fn body(&self) -> Result<String, Failure> {
+    /// Like [`Self::body`], but rejects the flag that only a patch supports.
+    pub(super) fn put_body(&self) -> Result<String, Failure> {
+        if !self.remove_custom_metadata.is_empty() {
+            return Err(Failure::local(
+                "Error: -remove-custom-metadata can only be used with `kv metadata patch`",
+            ));
+        }
+        self.body()
+    }
+
+    /// Returns the settings as a JSON object.
+    pub(super) fn body(&self) -> Result<String, Failure> {
         let mut body = Map::new();
         if let Some(max) = self.max_versions {
             body.insert("max_versions".into(), json!(max));
@@ -88,13 +99,8 @@ pub(super) async fn run(
 ) -> Result<u8, Failure> {
     match command {
         MetadataCommand::Get(args) => get(args, context).await,
-        MetadataCommand::Put(args) if !args.remove_custom_metadata.is_empty() => {
-            Err(Failure::local(
-                "Error: -remove-custom-metadata can only be used with `kv metadata patch`",
-            ))
-        }
         MetadataCommand::Put(args) => {
-            let body = args.body()?;
+            let body = args.put_body()?;
             let location = args.path.find(context).await?;
             location.versioned()?;
             let response = location.write("metadata", &body).await?;

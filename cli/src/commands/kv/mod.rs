@@ -2,7 +2,9 @@
 //! its version.
 
 mod get;
+pub(super) mod http_request;
 mod metadata;
+mod patch;
 mod put;
 mod versions;
 
@@ -29,7 +31,7 @@ pub(crate) enum KvCommand {
     Put(put::PutArgs),
     /// Update some fields of a secret and keep the others
     #[command(after_help = crate::data_input::HELP)]
-    Patch(put::PutArgs),
+    Patch(patch::PatchArgs),
     /// List the keys under a path
     List(PathArgs),
     /// List all secrets under a path, recursively
@@ -111,6 +113,14 @@ impl PathArgs {
 }
 
 impl SecretLocation {
+    /// Returns a copy for intermediate reads, whose responses must not be wrapped.
+    fn without_wrapping(&self) -> Self {
+        Self {
+            client: self.client.without_wrapping(),
+            ..self.clone()
+        }
+    }
+
     /// Returns the API path for `part`, such as `data` or `metadata`. Version 1 has no such
     /// segment.
     fn path(&self, part: &str) -> String {
@@ -161,7 +171,7 @@ pub(crate) async fn run(command: KvCommand, context: &mut Context<'_>) -> Result
     match command {
         KvCommand::Get(args) => get::run(args, context).await,
         KvCommand::Put(args) => put::put(args, context).await,
-        KvCommand::Patch(args) => put::patch(args, context).await,
+        KvCommand::Patch(args) => patch::run(args, context).await,
         KvCommand::List(args) => names(Levels::One, args, context).await,
         KvCommand::Scan(args) => names(Levels::All, args, context).await,
         KvCommand::Delete(args) => versions::delete(args, context).await,

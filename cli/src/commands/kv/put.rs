@@ -1,8 +1,8 @@
-//! `tenure kv put`, `tenure kv patch`.
+//! `tenure kv put`.
 
 use clap::Args;
 
-use super::{super::Context, PathArgs, version_body, written};
+use super::{super::Context, PathArgs, SecretLocation, version_body, written};
 use crate::{data_input, failure::Failure};
 
 /// Flags of `tenure kv put` and `tenure kv patch`.
@@ -10,47 +10,42 @@ use crate::{data_input, failure::Failure};
 pub(crate) struct PutArgs {
     /// Write only if this is the current version; 0 writes only if the secret does not exist
     #[arg(long, value_name = "VERSION")]
-    cas: Option<u64>,
+    pub(super) cas: Option<u64>,
 
     #[command(flatten)]
-    path: PathArgs,
+    pub(super) path: PathArgs,
 
     /// Fields to write: key=value, key=@file or key=-, or @file or - for a JSON object
-    #[arg(value_name = "KEY=VALUE", allow_hyphen_values = true, required = true)]
-    data: Vec<String>,
+    #[arg(value_name = "KEY=VALUE", required = true)]
+    pub(super) data: Vec<String>,
 }
 
 impl PutArgs {
-    async fn fields(&self) -> Result<String, Failure> {
+    pub(super) async fn fields(&self) -> Result<String, Failure> {
         data_input::object(&data_input::fields(&self.data).await?)
+    }
+
+    /// Looks up the mount, and returns the request body in the form that its version expects.
+    pub(super) async fn prepare_put(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Result<(SecretLocation, String), Failure> {
+        let fields = self.fields().await?;
+        let location = self.path.find(context).await?;
+        if self.cas.is_some() {
+            location.versioned()?;
+        }
+        let body = match location.versioned {
+            true => version_body(&fields, self.cas),
+            false => fields,
+        };
+        Ok((location, body))
     }
 }
 
 pub(super) async fn put(args: PutArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let fields = args.fields().await?;
-    let location = args.path.find(context).await?;
-    if args.cas.is_some() {
-        location.versioned()?;
-    }
-    let body = match location.versioned {
-        true => version_body(&fields, args.cas),
-        false => fields,
-    };
+    let (location, body) = args.prepare_put(context).await?;
     let answer = location.write("data", &body).await?;
-    written(
-        &args.path,
-        &location,
-        &answer.data,
-        answer.warnings,
-        context,
-    )
-}
-
-pub(super) async fn patch(args: PutArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let body = version_body(&args.fields().await?, args.cas);
-    let location = args.path.find(context).await?;
-    location.versioned()?;
-    let answer = location.patch("data", &body).await?;
     written(
         &args.path,
         &location,

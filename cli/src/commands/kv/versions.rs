@@ -11,10 +11,10 @@ use crate::failure::Failure;
 pub(crate) struct DeleteArgs {
     /// Comma-separated versions to delete. Default: the latest
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
-    versions: Vec<u64>,
+    pub(super) versions: Vec<u64>,
 
     #[command(flatten)]
-    path: PathArgs,
+    pub(super) path: PathArgs,
 }
 
 /// Flags of `tenure kv undelete` and `tenure kv destroy`.
@@ -22,10 +22,10 @@ pub(crate) struct DeleteArgs {
 pub(crate) struct VersionsArgs {
     /// Comma-separated version numbers
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',', required = true)]
-    versions: Vec<u64>,
+    pub(super) versions: Vec<u64>,
 
     #[command(flatten)]
-    path: PathArgs,
+    pub(super) path: PathArgs,
 }
 
 pub(super) async fn delete(args: DeleteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {

@@ -13,7 +13,7 @@ use crate::{
 pub(crate) struct LookupArgs {
     /// Lease ID
     #[arg(value_name = "ID")]
-    id: String,
+    pub(super) id: String,
 
     /// Print only the raw payload. Only the token that owns the lease receives it
     #[arg(long, conflicts_with_all = ["format", "field"])]

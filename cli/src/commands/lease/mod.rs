@@ -2,6 +2,7 @@
 
 mod count;
 mod grant;
+pub(super) mod http_request;
 mod keep_alive;
 mod list;
 mod lookup;
@@ -12,6 +13,7 @@ mod watch;
 
 use clap::Subcommand;
 
+pub(super) use self::revoke::revoke_prefix;
 use super::Context;
 use crate::failure::Failure;
 

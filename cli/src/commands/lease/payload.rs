@@ -13,7 +13,7 @@ use crate::{
 pub(crate) struct PayloadArgs {
     /// Lease ID
     #[arg(value_name = "ID")]
-    id: String,
+    pub(super) id: String,
 
     #[command(flatten)]
     common: CommonArgs,

@@ -16,12 +16,12 @@ use crate::{
 pub(crate) struct RenewArgs {
     /// Lease ID
     #[arg(value_name = "ID")]
-    id: String,
+    pub(super) id: String,
 
     /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the original
     /// TTL is requested
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    increment: Option<Duration>,
+    pub(super) increment: Option<Duration>,
 
     #[command(flatten)]
     common: CommonArgs,

@@ -1,7 +1,7 @@
 //! `tenure lease revoke`.
 
 use clap::Args;
-use tenure_client::proto::RevokePrefixResponse;
+use tenure_client::{Client, proto::RevokePrefixResponse};
 
 use super::{super::Context, path};
 use crate::{
@@ -16,16 +16,16 @@ use crate::{
 pub(crate) struct RevokeArgs {
     /// Lease ID, or with -prefix a path prefix
     #[arg(value_name = "ID|PREFIX")]
-    id: String,
+    pub(super) id: String,
 
     /// Atomically revoke all your leases under the prefix. With sudo on the path, revoke the leases
     /// of all tokens
     #[arg(long)]
-    prefix: bool,
+    pub(super) prefix: bool,
 
     /// With -prefix, remove leases even if the external system fails to revoke them. Requires sudo
     #[arg(long, requires = "prefix")]
-    force: bool,
+    pub(super) force: bool,
 
     /// Accepted for compatibility with Vault. Revocation is always synchronous
     #[arg(long)]
@@ -44,7 +44,17 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         context.console.line("Success! Revoked lease")?;
         return Ok(code::OK);
     }
-    let response = match args.force {
+    revoke_prefix(&client, target, args.force, context).await
+}
+
+/// Revokes the leases and tokens under the prefix `target`, and prints the outcome.
+pub(crate) async fn revoke_prefix(
+    client: &Client,
+    target: &str,
+    force: bool,
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
+    let response = match force {
         // It requires sudo, so it always covers every token's leases.
         true => progress::wait("Revoking leases", client.revoke_force(target))
             .await

@@ -17,14 +17,14 @@ use crate::{
 /// Flags of `enable`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnableArgs {
-    /// Type of secrets engine (such as kv, kv-v2, database or transit) or auth method (such as
-    /// userpass, approle or kubernetes)
+    /// Type to enable. Secrets engines: aws, database, kv, kv-v2, totp, transit. Auth methods:
+    /// approle, aws, github, kubernetes, userpass
     #[arg(value_name = "TYPE")]
-    kind: String,
+    pub(super) kind: String,
 
     /// Mount path. Default: the type
     #[arg(long, value_name = "PATH")]
-    path: Option<String>,
+    pub(super) path: Option<String>,
 
     /// Description of the mount
     #[arg(
@@ -33,66 +33,66 @@ pub(crate) struct EnableArgs {
         default_value = "",
         hide_default_value = true
     )]
-    description: String,
+    pub(super) description: String,
 
     /// Default TTL of the mount's leases and tokens. Default: the system default
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    default_lease_ttl: Option<Duration>,
+    pub(super) default_lease_ttl: Option<Duration>,
 
     /// Maximum TTL of the mount's leases and tokens. Default: the system maximum
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    max_lease_ttl: Option<Duration>,
+    pub(super) max_lease_ttl: Option<Duration>,
 
     /// Type of token that an auth method issues. Default: default-service
     #[arg(long, value_enum, ignore_case = true)]
-    token_type: Option<TokenKind>,
+    pub(super) token_type: Option<TokenKind>,
 
     /// Version of the kv engine: 1 or 2
     #[arg(long, value_name = "NUMBER")]
-    version: Option<u32>,
+    pub(super) version: Option<u32>,
 
     /// Mount option; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
-    options: Vec<String>,
+    pub(super) options: Vec<String>,
 
     /// Request field to write to audit logs without hashing; may be repeated
     #[arg(long, value_name = "FIELD")]
-    audit_non_hmac_request_keys: Vec<String>,
+    pub(super) audit_non_hmac_request_keys: Vec<String>,
 
     /// Response field to write to audit logs without hashing; may be repeated
     #[arg(long, value_name = "FIELD")]
-    audit_non_hmac_response_keys: Vec<String>,
+    pub(super) audit_non_hmac_response_keys: Vec<String>,
 
     /// Store Vault's seal_wrap flag, which has no effect
     #[arg(long)]
-    seal_wrap: bool,
+    pub(super) seal_wrap: bool,
 
     /// Store Vault's local flag, which has no effect
     #[arg(long)]
-    local: bool,
+    pub(super) local: bool,
 
     /// Store Vault's external_entropy_access flag, which has no effect
     #[arg(long)]
-    external_entropy_access: bool,
+    pub(super) external_entropy_access: bool,
 
     /// Store Vault's force_no_cache flag, which has no effect
     #[arg(long)]
-    force_no_cache: bool,
+    pub(super) force_no_cache: bool,
 
     /// Store Vault's listing_visibility setting, which has no effect
     #[arg(long, value_name = "VISIBILITY", value_parser = ["hidden", "unauth"])]
-    listing_visibility: Option<String>,
+    pub(super) listing_visibility: Option<String>,
 
     /// Store a name in Vault's passthrough_request_headers setting, which has no effect; may be repeated
     #[arg(long, value_name = "HEADER")]
-    passthrough_request_headers: Vec<String>,
+    pub(super) passthrough_request_headers: Vec<String>,
 
     /// Store a name in Vault's allowed_response_headers setting, which has no effect; may be repeated
     #[arg(long, value_name = "HEADER")]
-    allowed_response_headers: Vec<String>,
+    pub(super) allowed_response_headers: Vec<String>,
 
     #[command(flatten)]
-    common: CommonArgs,
+    pub(super) common: CommonArgs,
 }
 
 pub(super) async fn run(

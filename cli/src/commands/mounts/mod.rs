@@ -2,6 +2,7 @@
 //! prefix.
 
 mod enable;
+pub(super) mod http_request;
 mod tune;
 
 use std::{collections::BTreeMap, time::Duration};

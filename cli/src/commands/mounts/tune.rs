@@ -22,68 +22,68 @@ const TOKEN: &str = "auth/token";
 pub(crate) struct TuneArgs {
     /// Mount path
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     /// Description of the mount
     #[arg(long, value_name = "TEXT")]
-    description: Option<String>,
+    pub(super) description: Option<String>,
 
     /// Default TTL of the mount's leases and tokens; 0 uses the system default
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    default_lease_ttl: Option<Duration>,
+    pub(super) default_lease_ttl: Option<Duration>,
 
     /// Maximum TTL of the mount's leases and tokens; 0 uses the system maximum
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    max_lease_ttl: Option<Duration>,
+    pub(super) max_lease_ttl: Option<Duration>,
 
     /// Type of token that an auth method issues
     #[arg(long, value_enum, ignore_case = true)]
-    token_type: Option<TokenKind>,
+    pub(super) token_type: Option<TokenKind>,
 
     /// Version of the kv engine; 2 upgrades a version 1 engine in place
     #[arg(long, value_name = "NUMBER")]
-    version: Option<u32>,
+    pub(super) version: Option<u32>,
 
     /// Mount option; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
-    options: Vec<String>,
+    pub(super) options: Vec<String>,
 
     /// Request field to write to audit logs without hashing; may be repeated. Replaces the current
     /// list
     #[arg(long, value_name = "FIELD")]
-    audit_non_hmac_request_keys: Option<Vec<String>>,
+    pub(super) audit_non_hmac_request_keys: Option<Vec<String>>,
 
     /// Response field to write to audit logs without hashing; may be repeated. Replaces the current
     /// list
     #[arg(long, value_name = "FIELD")]
-    audit_non_hmac_response_keys: Option<Vec<String>>,
+    pub(super) audit_non_hmac_response_keys: Option<Vec<String>>,
 
     /// Set Vault's seal_wrap flag, which has no effect
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    seal_wrap: Option<bool>,
+    pub(super) seal_wrap: Option<bool>,
 
     /// Set Vault's local flag, which has no effect
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    local: Option<bool>,
+    pub(super) local: Option<bool>,
 
     /// Set Vault's external_entropy_access flag, which has no effect
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    external_entropy_access: Option<bool>,
+    pub(super) external_entropy_access: Option<bool>,
 
     /// Store Vault's listing_visibility setting, which has no effect
     #[arg(long, value_name = "VISIBILITY", value_parser = ["hidden", "unauth"])]
-    listing_visibility: Option<String>,
+    pub(super) listing_visibility: Option<String>,
 
     /// Store a name in Vault's passthrough_request_headers setting, which has no effect; may be repeated
     #[arg(long, value_name = "HEADER")]
-    passthrough_request_headers: Option<Vec<String>>,
+    pub(super) passthrough_request_headers: Option<Vec<String>>,
 
     /// Store a name in Vault's allowed_response_headers setting, which has no effect; may be repeated
     #[arg(long, value_name = "HEADER")]
-    allowed_response_headers: Option<Vec<String>>,
+    pub(super) allowed_response_headers: Option<Vec<String>>,
 
     #[command(flatten)]
-    common: CommonArgs,
+    pub(super) common: CommonArgs,
 }
 
 pub(super) async fn run(

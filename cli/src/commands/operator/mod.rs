@@ -2,6 +2,7 @@
 
 mod cluster_version;
 mod generate_root;
+pub(super) mod http_request;
 mod init;
 mod key_share;
 mod key_status;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clap::{ArgAction, Args, ValueEnum};
 use tenure_client::{
-    Client, Code, Error,
+    Client, Code, Error, Secret,
     proto::{Auth, CreateTokenRequest, TokenType},
 };
 
@@ -18,7 +18,7 @@ use crate::{
 
 /// Token types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Kind {
+pub(super) enum Kind {
     /// Stored on the server; can be renewed, revoked and have children
     Service,
     /// Encrypted and self-contained; cannot be renewed or revoked
@@ -31,24 +31,24 @@ pub(crate) struct CreateArgs {
     /// Initial TTL, such as 90 (seconds), 20m, 1h30m or 10d. If 0 or omitted, the server's default
     /// applies
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    ttl: Option<Duration>,
+    pub(super) ttl: Option<Duration>,
 
     /// Maximum lifetime, including renewals. If 0 or omitted, the server's maximum applies
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    explicit_max_ttl: Option<Duration>,
+    pub(super) explicit_max_ttl: Option<Duration>,
 
     /// Create a periodic token, whose TTL is reset to this period on each renewal, indefinitely.
     /// Requires sudo
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    period: Option<Duration>,
+    pub(super) period: Option<Duration>,
 
     /// Policy to attach; may be repeated. Default: the current token's policies
     #[arg(long, value_name = "NAME", action = ArgAction::Append)]
-    policy: Vec<String>,
+    pub(super) policy: Vec<String>,
 
     /// Metadata entry, shown in lookups; may be repeated
     #[arg(long, value_name = "KEY=VALUE", action = ArgAction::Append, value_parser = key_value)]
-    metadata: Vec<(String, String)>,
+    pub(super) metadata: Vec<(String, String)>,
 
     /// Display name of the token
     #[arg(
@@ -57,33 +57,33 @@ pub(crate) struct CreateArgs {
         default_value = "",
         hide_default_value = true
     )]
-    display_name: String,
+    pub(super) display_name: String,
 
     /// Maximum number of uses. If 0 or omitted, uses are unlimited
     #[arg(long, value_name = "COUNT")]
-    use_limit: Option<u32>,
+    pub(super) use_limit: Option<u32>,
 
     /// Create a token without a parent, so that it outlives the current token. Requires update on
     /// auth/token/create-orphan, or sudo on auth/token/create
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           default_value_t = false, hide_default_value = true, value_name = "BOOL", hide_possible_values = true,
           action = ArgAction::Set)]
-    orphan: bool,
+    pub(super) orphan: bool,
 
     /// Do not attach the "default" policy
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           default_value_t = false, hide_default_value = true, value_name = "BOOL", hide_possible_values = true,
           action = ArgAction::Set)]
-    no_default_policy: bool,
+    pub(super) no_default_policy: bool,
 
     /// Whether the token can be renewed. Default: true
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
-    renewable: Option<bool>,
+    pub(super) renewable: Option<bool>,
 
     /// Token type. Default: the role's type, or service
     #[arg(long, value_enum, ignore_case = true)]
-    r#type: Option<Kind>,
+    pub(super) r#type: Option<Kind>,
 
     /// Token role to use. Requires update on auth/token/create/NAME
     #[arg(
@@ -93,29 +93,53 @@ pub(crate) struct CreateArgs {
         hide_default_value = true,
         conflicts_with = "orphan"
     )]
-    role: String,
+    pub(super) role: String,
 
     /// CIDR block that the token can be used from; may be repeated
     #[arg(long, value_name = "NETWORK", action = ArgAction::Append)]
-    bound_cidr: Vec<String>,
+    pub(super) bound_cidr: Vec<String>,
 
     /// Custom token value, or preferably - for standard input, or @file. Requires sudo on
     /// auth/token/create
     #[arg(long, value_name = "ID|-|@FILE", allow_hyphen_values = true)]
-    id: Option<String>,
+    pub(super) id: Option<String>,
+
+    /// Not supported: Tenure cannot attach a new token to an entity alias, so any name is rejected
+    #[arg(long, value_name = "NAME")]
+    pub(super) entity_alias: Option<String>,
 
     #[command(flatten)]
-    common: CommonArgs,
+    pub(super) common: CommonArgs,
+}
+
+impl CreateArgs {
+    /// Fails if a flag requests a Vault feature that the API has no field for.
+    pub(super) fn reject_unsupported_flags(&self) -> Result<(), Failure> {
+        match self.entity_alias.as_deref() {
+            None | Some("") => Ok(()),
+            Some(_) => Err(Failure::local(
+                "Error: -entity-alias is not supported, and no token was created. To get a token \
+                 for an entity, log in with an auth method that has an alias for it.",
+            )),
+        }
+    }
+
+    /// Reads the custom token value, if `-id` is set.
+    pub(super) async fn read_id(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Result<Option<Secret>, Failure> {
+        let Some(source) = &self.id else {
+            return Ok(None);
+        };
+        let source = Source::parse(source, "Token ID")?;
+        source.read("Token ID", context.console).await.map(Some)
+    }
 }
 
 pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let id = match &args.id {
-        None => None,
-        Some(source) => {
-            let source = Source::parse(source, "Token ID")?;
-            Some(source.read("Token ID", context.console).await?)
-        }
-    };
+    args.reject_unsupported_flags()?;
+    let id = args.read_id(context).await?;
     let client = context.client(&args.common)?;
     let request = CreateTokenRequest {
         id: id.map(|id| id.expose().to_owned()),
@@ -187,7 +211,7 @@ fn key_value(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn notes(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, Failure> {
+pub(super) fn notes(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, Failure> {
     let mut notes = BTreeMap::new();
     for (key, value) in pairs {
         if notes.contains_key(&key) {

@@ -16,10 +16,10 @@ use crate::{
 pub(crate) struct LookupArgs {
     /// Token, or - or @file to read it, or with -accessor an accessor. Default: the current token
     #[arg(value_name = "TOKEN|-|@FILE|ACCESSOR")]
-    target: Option<String>,
+    pub(super) target: Option<String>,
 
     #[command(flatten)]
-    accessor: AccessorArgs,
+    pub(super) accessor: AccessorArgs,
 
     #[command(flatten)]
     common: CommonArgs,

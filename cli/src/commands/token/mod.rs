@@ -2,6 +2,7 @@
 
 mod capabilities;
 mod create;
+pub(super) mod http_request;
 mod list;
 mod lookup;
 mod renew;
@@ -69,7 +70,7 @@ async fn token_argument(argument: &str, context: &mut Context<'_>) -> Result<Sec
 /// The `-accessor` flag. In Vault it marks the positional argument as an accessor, but many guides
 /// write `-accessor=<accessor>`, so both forms are accepted.
 #[derive(Args, Clone, Debug)]
-struct AccessorArgs {
+pub(crate) struct AccessorArgs {
     /// Treat the argument as an accessor. -accessor=ACCESSOR also works
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "ACCESSOR")]

@@ -19,15 +19,15 @@ use crate::{
 pub(crate) struct RenewArgs {
     /// Token, or - or @file to read it, or with -accessor an accessor. Default: the current token
     #[arg(value_name = "TOKEN|-|@FILE|ACCESSOR")]
-    target: Option<String>,
+    pub(super) target: Option<String>,
 
     #[command(flatten)]
-    accessor: AccessorArgs,
+    pub(super) accessor: AccessorArgs,
 
     /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the original
     /// TTL is requested
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    increment: Option<Duration>,
+    pub(super) increment: Option<Duration>,
 
     #[command(flatten)]
     common: CommonArgs,

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::{super::Context, AccessorArgs, token_argument};
+use super::{
+    super::{Context, lease::revoke_prefix},
+    AccessorArgs, token_argument,
+};
 use crate::{
     connection::ConnectionArgs,
     duration,
@@ -16,39 +19,50 @@ const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 /// Revocation modes. Without one, the token's descendants are revoked too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Mode {
+pub(super) enum Mode {
     /// Revoke only the token. Its children become orphans
     Orphan,
+    /// Treat the argument as a path, such as auth/approle, and revoke all tokens and leases
+    /// issued under it. Requires sudo on sys/leases/revoke-prefix/PATH
+    Path,
 }
 
 /// Flags of `tenure token revoke`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RevokeArgs {
-    /// Token, or - or @file to read it, or with -accessor an accessor
+    /// Token, or - or @file to read it, or with -accessor an accessor, or with -mode=path a path
     #[arg(
         value_name = "TOKEN|-|@FILE|ACCESSOR",
         required_unless_present_any = ["revoke_self", "accessor"]
     )]
-    target: Option<String>,
+    pub(super) target: Option<String>,
 
     #[command(flatten)]
-    accessor: AccessorArgs,
+    pub(super) accessor: AccessorArgs,
 
     /// Revoke the current token
     #[arg(long = "self", id = "revoke_self", conflicts_with_all = ["target", "accessor", "mode"])]
-    revoke_self: bool,
+    pub(super) revoke_self: bool,
 
     /// Wait this long (at most 1h) before revoking. Useful in shutdown hooks, while other processes
     /// still need the token
     #[arg(long, value_name = "DURATION", value_parser = pause)]
-    after: Option<Duration>,
+    pub(super) after: Option<Duration>,
 
     /// Revocation mode. Default: revoke the token and all its descendants
     #[arg(long, value_enum, value_name = "MODE", conflicts_with = "accessor")]
-    mode: Option<Mode>,
+    pub(super) mode: Option<Mode>,
 
     #[command(flatten)]
     connection: ConnectionArgs,
+}
+
+impl RevokeArgs {
+    /// Returns the path to revoke, if the mode is `path`.
+    pub(super) fn path_prefix(&self) -> Option<&str> {
+        let target = self.target.as_deref().unwrap_or_default();
+        (self.mode == Some(Mode::Path)).then(|| target.trim_matches('/'))
+    }
 }
 
 fn pause(text: &str) -> Result<Duration, String> {
@@ -62,6 +76,10 @@ fn pause(text: &str) -> Result<Duration, String> {
 pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     if let Some(after) = args.after {
         tokio::time::sleep(after).await;
+    }
+    if let Some(prefix) = args.path_prefix() {
+        let client = args.connection.client(context.env, context.console)?;
+        return revoke_prefix(&client, prefix, false, context).await;
     }
     let target = args.target.as_deref();
     let failed = |error: &tenure_client::Error| Failure::call("revoking token", error);
@@ -82,8 +100,8 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         let token = token_argument(target, context).await?;
         let client = args.connection.client(context.env, context.console)?;
         match args.mode {
-            None => client.revoke_token(&token).await,
             Some(Mode::Orphan) => client.revoke_orphan(&token).await,
+            _ => client.revoke_token(&token).await,
         }
         .map_err(|error| failed(&error))?
     };

@@ -1,0 +1,149 @@
+//! `-output-curl-string` and `-output-policy`: print a command's request instead of sending it.
+//!
+//! The CLI uses gRPC, so each command group's `http_request` module translates its commands to
+//! the equivalent HTTP request. A dry run never enters the code that executes commands.
+
+mod curl;
+mod policy;
+mod request;
+
+use clap::{Arg, ArgAction, ArgMatches, FromArgMatches, ValueEnum};
+
+pub(super) use self::request::{HttpRequest, Operation};
+use super::{Command, CommonArgs, Context, http_request, interruptible, write};
+use crate::{
+    connection::ConnectionArgs,
+    console::Console,
+    env::Env,
+    failure::{Failure, code},
+};
+
+const CURL_FLAG: &str = "output-curl-string";
+const POLICY_FLAG: &str = "output-policy";
+
+/// The commands that have an HTTP translation, as a prefix and the words that may follow it.
+const SUPPORTED: [(&str, &str); 11] = [
+    ("tenure", "read write patch list scan delete status"),
+    ("tenure audit", "list enable disable hash"),
+    ("tenure auth", "enable disable list tune move"),
+    (
+        "tenure kv",
+        "get put patch list scan delete undelete destroy enable-versioning",
+    ),
+    ("tenure kv metadata", "get put patch delete"),
+    ("tenure lease", "lookup payload renew revoke"),
+    ("tenure operator", "seal step-down key-status"),
+    ("tenure operator raft", "list-peers"),
+    ("tenure policy", "write read list delete"),
+    ("tenure secrets", "enable disable list tune move"),
+    ("tenure token", "create lookup renew revoke"),
+];
+
+fn is_supported(name: &str) -> bool {
+    let (group, last) = name.rsplit_once(' ').unwrap_or_default();
+    let mut groups = SUPPORTED.iter().filter(|(prefix, _)| *prefix == group);
+    groups.any(|(_, names)| names.split(' ').any(|name| name == last))
+}
+
+/// Adds both flags to the command `name`. A command that does not support them gets them hidden,
+/// so that it reports a clear error and can never mistake one for a positional value.
+pub(crate) fn add_flags(command: clap::Command, name: &str) -> clap::Command {
+    let flag = |id: &'static str, help: &'static str| {
+        Arg::new(id)
+            .long(id)
+            .action(ArgAction::SetTrue)
+            .help(help)
+            .help_heading("Dry run")
+            .hide(!is_supported(name))
+    };
+    let curl = "Print the equivalent curl command instead of sending the request";
+    let policy = "Print a policy that allows the request instead of sending it";
+    command
+        .arg(flag(CURL_FLAG, curl))
+        .arg(flag(POLICY_FLAG, policy).conflicts_with(CURL_FLAG))
+}
+
+/// A request to print a command instead of running it.
+pub(crate) struct DryRun<'a> {
+    flag: &'static str,
+    /// The command's full name, such as `tenure kv get`.
+    name: String,
+    matches: &'a ArgMatches,
+    accepts_wrap_ttl: bool,
+}
+
+impl<'a> DryRun<'a> {
+    /// Returns the dry run that the arguments request, if any.
+    pub(crate) fn from_matches(root: &clap::Command, matches: &'a ArgMatches) -> Option<Self> {
+        let (mut definition, mut matches) = (root, matches);
+        let mut name = root.get_name().to_owned();
+        while let Some((word, nested)) = matches.subcommand() {
+            (definition, matches) = (definition.find_subcommand(word)?, nested);
+            name = format!("{name} {word}");
+        }
+        let is_set = |flag: &&str| matches!(matches.try_get_one(flag), Ok(Some(true)));
+        Some(Self {
+            flag: [CURL_FLAG, POLICY_FLAG].into_iter().find(is_set)?,
+            name,
+            matches,
+            accepts_wrap_ttl: definition
+                .get_arguments()
+                .any(|arg| arg.get_id() == "wrap_ttl"),
+        })
+    }
+
+    /// Prints the curl command or policy for `command`, and returns the exit code.
+    pub(crate) fn run(
+        self,
+        command: Command,
+        env: &Env,
+        console: &mut Console,
+    ) -> Result<u8, Failure> {
+        if !is_supported(&self.name) {
+            return Err(unsupported(&format!("`{}`", self.name)));
+        }
+        let mut context = Context {
+            env,
+            console,
+            wrapping: None,
+        };
+        interruptible(async {
+            let request = http_request::translate(command, &mut context).await?;
+            let text = match self.flag {
+                POLICY_FLAG => policy::render(&request),
+                _ => self.curl_command(&request, env)?,
+            };
+            context.console.line(&text)?;
+            Ok(code::OK)
+        })
+    }
+
+    fn curl_command(&self, request: &HttpRequest, env: &Env) -> Result<String, Failure> {
+        let invalid = |error: clap::Error| Failure::local(error.to_string());
+        let connection = ConnectionArgs::from_arg_matches(self.matches).map_err(invalid)?;
+        let mut wrap_ttl = None;
+        if self.accepts_wrap_ttl {
+            let common = CommonArgs::from_arg_matches(self.matches).map_err(invalid)?;
+            wrap_ttl = common
+                .wrap_ttl(env)?
+                .or(write::default_wrap_ttl(&request.path));
+        }
+        // Building a client validates the address and the TLS files. It does not connect.
+        let client = connection.anonymous(env)?;
+        let address = client.addresses().next().unwrap_or_default();
+        curl::render(request, address, &connection.tls(env), wrap_ttl)
+    }
+}
+
+/// Returns the failure for a command or flag that has no single equivalent HTTP request.
+pub(super) fn unsupported(subject: &str) -> Failure {
+    Failure::local(format!(
+        "Error: -{CURL_FLAG} and -{POLICY_FLAG} are not supported for {subject}. Nothing was \
+         changed."
+    ))
+}
+
+/// Returns the name of a flag's value, such as `default-batch`. The API uses the same names.
+pub(super) fn value_name(value: Option<impl ValueEnum>) -> Option<String> {
+    Some(value?.to_possible_value()?.get_name().to_owned())
+}

@@ -1,0 +1,90 @@
+//! Formats a policy that allows a request.
+
+use serde_json::Value;
+
+use super::{HttpRequest, Operation};
+
+/// The paths that require `sudo`. A trailing slash matches every path under it.
+const SUDO_PATHS: [&str; 23] = [
+    "auth/token/accessors",
+    "auth/token/revoke-orphan",
+    "auth/token/tidy",
+    "sys/audit",
+    "sys/audit/",
+    "sys/auth/",
+    "sys/cluster-version/raise",
+    "sys/config/auditing/",
+    "sys/expiration/resume",
+    "sys/generate-root/",
+    "sys/leases/revoke-force/",
+    // Allowed without `sudo`, but it would then revoke only the caller's own leases.
+    "sys/leases/revoke-prefix/",
+    "sys/leases/tidy",
+    "sys/remount",
+    "sys/rotate",
+    "sys/rotate/recovery/",
+    "sys/rotate/root/",
+    "sys/seal",
+    "sys/step-down",
+    "sys/storage/raft/join-token",
+    "sys/storage/raft/remove-peer",
+    "sys/storage/raft/snapshot",
+    "sys/storage/raft/snapshot-force",
+];
+
+/// Returns the policy in HCL.
+pub(super) fn render(request: &HttpRequest) -> String {
+    let capabilities = match request.operation {
+        Operation::Read => r#""read""#,
+        Operation::List => r#""list""#,
+        Operation::Scan => r#""scan""#,
+        Operation::Write => r#""create", "update""#,
+        Operation::Patch => r#""patch""#,
+        Operation::Delete => r#""delete""#,
+    };
+    let sudo = if requires_sudo(request) {
+        r#", "sudo""#
+    } else {
+        ""
+    };
+    // A JSON string is also a valid HCL string.
+    let path = Value::from(request.path.as_str());
+    let note = match request.path.as_str() {
+        "sys/leases/lookup" | "sys/leases/renew" | "sys/leases/revoke" => {
+            "# Add \"sudo\" to act on the leases of other tokens.\n"
+        }
+        _ => "",
+    };
+    format!("{note}path {path} {{\n  capabilities = [{capabilities}{sudo}]\n}}")
+}
+
+fn requires_sudo(request: &HttpRequest) -> bool {
+    let path = request.path.as_str();
+    let matches = |entry: &&str| path == *entry || entry.ends_with('/') && path.starts_with(entry);
+    request.requires_sudo
+        || SUDO_PATHS.iter().any(matches)
+        || (request.operation, path) == (Operation::Write, "sys/rotate/config")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sudo_is_added_only_for_protected_paths() {
+        for (path, expected) in [
+            ("sys/auth", false),
+            ("sys/auth/userpass/tune", true),
+            ("sys/audit", true),
+            ("sys/audit-hash/file", false),
+            ("sys/seal-status", false),
+            ("sys/rotate/config", false),
+        ] {
+            assert_eq!(requires_sudo(&HttpRequest::read(path)), expected, "{path}");
+        }
+        assert_eq!(
+            render(&HttpRequest::new(Operation::Write, "sys/rotate/config")),
+            "path \"sys/rotate/config\" {\n  capabilities = [\"create\", \"update\", \"sudo\"]\n}"
+        );
+    }
+}

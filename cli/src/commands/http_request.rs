@@ -1,0 +1,91 @@
+//! Translates a command to the equivalent HTTP request, for a dry run.
+
+use serde_json::json;
+
+use super::{
+    Command, Context,
+    audit::{self, AuditCommand},
+    auth::AuthCommand,
+    dry_run::{HttpRequest, Operation, unsupported},
+    kv, lease,
+    mounts::{self, Kind},
+    operator,
+    policy::{self, PolicyCommand},
+    token,
+};
+use crate::{data_input, failure::Failure};
+
+pub(super) async fn translate(
+    command: Command,
+    context: &mut Context<'_>,
+) -> Result<HttpRequest, Failure> {
+    Ok(match command {
+        Command::Read(args) => {
+            let fields = data_input::fields(&args.parameters).await?;
+            let query = fields.into_iter().map(|(name, value)| {
+                let text = serde_json::from_str(value.get());
+                (name, text.unwrap_or_else(|_| value.get().to_owned()))
+            });
+            HttpRequest::read(args.path.trim_matches('/')).with_query(query)
+        }
+        Command::Write(args) => {
+            HttpRequest::new(Operation::Write, args.path.trim_start_matches('/'))
+                .with_body(args.body().await?)
+        }
+        Command::Patch(args) => {
+            HttpRequest::new(Operation::Patch, args.path.trim_start_matches('/'))
+                .with_body(data_input::object(&data_input::fields(&args.data).await?)?)
+        }
+        Command::List(args) => HttpRequest::new(Operation::List, args.path.trim_matches('/')),
+        Command::Scan(args) => HttpRequest::new(Operation::Scan, args.path.trim_matches('/')),
+        Command::Delete(args) => {
+            HttpRequest::new(Operation::Delete, args.path.trim_start_matches('/'))
+        }
+        Command::Status(_) => HttpRequest::read("sys/seal-status"),
+        Command::Audit(command) => translate_audit(command)?,
+        Command::Policy(command) => translate_policy(command)?,
+        Command::Auth(AuthCommand::Mounts(command)) => {
+            mounts::http_request::translate(Kind::Auth, command)?
+        }
+        Command::Secrets(command) => mounts::http_request::translate(Kind::Secrets, command)?,
+        Command::Kv(command) => kv::http_request::translate(command, context).await?,
+        Command::Lease(command) => lease::http_request::translate(command)?,
+        Command::Operator(command) => operator::http_request::translate(&command)?,
+        Command::Token(command) => token::http_request::translate(command, context).await?,
+        _ => return Err(unsupported("this command")),
+    })
+}
+
+fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
+    let device = |path: &str| format!("sys/audit/{}", path.trim_matches('/'));
+    Ok(match command {
+        AuditCommand::List(_) => HttpRequest::read("sys/audit"),
+        AuditCommand::Enable(args) => HttpRequest::write(
+            device(args.path.as_ref().unwrap_or(&args.kind)),
+            json!({
+                "type": args.kind,
+                "description": args.description,
+                "options": audit::parse_options(&args.options)?,
+            }),
+        ),
+        AuditCommand::Disable(args) => HttpRequest::new(Operation::Delete, device(&args.path)),
+        AuditCommand::Hash(args) => HttpRequest::write(
+            format!("sys/audit-hash/{}", args.path.trim_matches('/')),
+            json!({ "input": args.input }),
+        ),
+    })
+}
+
+fn translate_policy(command: PolicyCommand) -> Result<HttpRequest, Failure> {
+    let path = |name: &str| format!("sys/policies/acl/{name}");
+    Ok(match command {
+        PolicyCommand::Write(args) => HttpRequest::write(
+            path(&args.name),
+            json!({ "policy": policy::text_of(&args.file)? }),
+        ),
+        PolicyCommand::Read(args) => HttpRequest::read(path(&args.name)),
+        PolicyCommand::List(_) => HttpRequest::new(Operation::List, "sys/policies/acl"),
+        PolicyCommand::Delete(args) => HttpRequest::new(Operation::Delete, path(&args.name)),
+        PolicyCommand::Fmt(_) => return Err(unsupported("this command")),
+    })
+}

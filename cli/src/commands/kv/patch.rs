@@ -1,0 +1,77 @@
+//! `tenure kv patch`.
+
+use clap::{Args, ValueEnum};
+
+use super::{super::Context, SecretLocation, get, put::PutArgs, version_body, written};
+use crate::{
+    data_input::{self, Fields},
+    failure::Failure,
+};
+
+/// Flags of `tenure kv patch`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct PatchArgs {
+    /// How to apply the update
+    #[arg(long, value_enum, value_name = "METHOD", default_value_t = PatchMethod::Patch)]
+    pub(super) method: PatchMethod,
+
+    #[command(flatten)]
+    pub(super) put: PutArgs,
+}
+
+/// The ways to update part of a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum PatchMethod {
+    /// Send a JSON merge patch. Requires the patch capability
+    Patch,
+    /// Read the secret, replace top-level fields, and write it with check-and-set. Requires the
+    /// read and update capabilities
+    Rw,
+}
+
+pub(super) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
+    let PatchArgs { method, put } = args;
+    let updates = data_input::fields(&put.data).await?;
+    let location = put.path.find(context).await?;
+    location.versioned()?;
+    let (data, warnings) = match method {
+        PatchMethod::Patch => {
+            let body = version_body(&data_input::object(&updates)?, put.cas);
+            let response = location.patch("data", &body).await?;
+            (response.data, response.warnings)
+        }
+        PatchMethod::Rw => {
+            let body = read_and_merge(&location, updates, put.cas).await?;
+            let response = location.write("data", &body).await?;
+            (response.data, response.warnings)
+        }
+    };
+    written(&put.path, &location, &data, warnings, context)
+}
+
+/// Returns the body of a write that applies `updates` to version `cas`, or to the latest version.
+/// Its check-and-set option makes the server reject it if that version is no longer current.
+async fn read_and_merge(
+    location: &SecretLocation,
+    updates: Fields,
+    cas: Option<u64>,
+) -> Result<String, Failure> {
+    let (response, deleted) = get::read(&location.without_wrapping(), cas.unwrap_or(0)).await?;
+    if deleted {
+        return Err(Failure::nothing(
+            "Error: cannot patch a deleted or destroyed version",
+        ));
+    }
+    let current = get::parse(&response)?;
+    let mut fields: Fields = serde_json::from_str(current.data.get())
+        .map_err(|_| Failure::local("Error: the secret is not a JSON object"))?;
+    for (name, value) in updates {
+        // As in a merge patch, null removes a field.
+        match value.get() {
+            "null" => fields.remove(&name),
+            _ => fields.insert(name, value),
+        };
+    }
+    let cas = cas.unwrap_or(current.metadata.version);
+    Ok(version_body(&data_input::object(&fields)?, Some(cas)))
+}

@@ -1,0 +1,37 @@
+//! Translates `tenure lease` commands to HTTP requests, for a dry run.
+
+use serde_json::json;
+
+use super::{
+    super::dry_run::{HttpRequest, Operation, unsupported},
+    LeaseCommand, path,
+};
+use crate::{duration::nonzero_seconds, failure::Failure};
+
+pub(crate) fn translate(command: LeaseCommand) -> Result<HttpRequest, Failure> {
+    Ok(match command {
+        LeaseCommand::Lookup(args) => {
+            HttpRequest::write("sys/leases/lookup", json!({ "lease_id": path(&args.id) }))
+        }
+        LeaseCommand::Payload(args) => {
+            HttpRequest::read(format!("sys/leases/payload/{}", path(&args.id)))
+        }
+        LeaseCommand::Renew(args) => HttpRequest::write(
+            "sys/leases/renew",
+            json!({ "lease_id": path(&args.id), "increment": nonzero_seconds(args.increment) }),
+        ),
+        LeaseCommand::Revoke(args) if args.prefix => {
+            let endpoint = if args.force {
+                "revoke-force"
+            } else {
+                "revoke-prefix"
+            };
+            let prefix = path(&args.id);
+            HttpRequest::new(Operation::Write, format!("sys/leases/{endpoint}/{prefix}"))
+        }
+        LeaseCommand::Revoke(args) => {
+            HttpRequest::write("sys/leases/revoke", json!({ "lease_id": path(&args.id) }))
+        }
+        _ => return Err(unsupported("this command")),
+    })
+}

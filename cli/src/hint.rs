@@ -1,0 +1,66 @@
+//! Troubleshooting hints for common request errors.
+
+use tenure_client::{Code, Error, ErrorKind};
+
+/// Hints for connection errors, each with the fragments of the TLS, HTTP/2 or OS error that it
+/// applies to. Those libraries expose no error codes through the client.
+const CONNECTION_HINTS: [(&[&str], &str); 4] = [
+    (
+        &["InvalidContentType"],
+        "The server does not appear to use TLS (a dev server does not). Use http:// in \
+         TENURE_ADDR or -address.",
+    ),
+    (
+        &["UnknownIssuer", "certificates found"],
+        "The server's certificate is not signed by a trusted CA. Set the CA certificate with \
+         -ca-cert or TENURE_CACERT.",
+    ),
+    (
+        &["not valid for name", "NotValidForName"],
+        "The server's certificate is not valid for this host name. Set the expected name with \
+         -tls-server-name or TENURE_TLS_SERVER_NAME.",
+    ),
+    (
+        &["Connection refused"],
+        "No server is listening at this address. Check -address, TENURE_ADDR and VAULT_ADDR.",
+    ),
+];
+
+/// Returns a hint for `error`, if there is one.
+pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
+    match (error.kind(), error.code()) {
+        (ErrorKind::Connect | ErrorKind::Transport, _) => {
+            let applies = |fragment: &&str| error.message().contains(fragment);
+            let mut hints = CONNECTION_HINTS.iter();
+            let found = hints.find(|(fragments, _)| fragments.iter().any(applies));
+            found.map(|(_, hint)| *hint).or_else(|| missing_tls(error))
+        }
+        _ if error.reason() == Some("NO_ACTIVE_NODE") => Some(
+            "The cluster has no active node. Unless an election is in progress, it has lost \
+             quorum or too many nodes are sealed. Run `tenure status` on each node, then start \
+             and unseal the missing ones.",
+        ),
+        (_, Code::DeadlineExceeded) => Some(
+            "The server did not respond in time. It may be overloaded, or the cluster may have \
+             lost quorum. Run `tenure status` and check the HA Mode and Problem rows.",
+        ),
+        (_, Code::Unauthenticated) => Some(
+            "Check your token. It is read from TENURE_TOKEN, VAULT_TOKEN, ~/.tenure-token or \
+             ~/.vault-token, in that order.",
+        ),
+        _ => None,
+    }
+}
+
+/// Returns a hint if a connection without TLS was established and then broke. A TLS listener
+/// causes this. Depending on timing, the client sees a malformed frame or a closed connection.
+fn missing_tls(error: &Error) -> Option<&'static str> {
+    let is_plaintext = error.address()?.starts_with("http://");
+    let never_connected = ["tcp connect error", "dns error", "deadline has elapsed"]
+        .iter()
+        .any(|fragment| error.message().contains(fragment));
+    (is_plaintext && !never_connected).then_some(
+        "The server closed the connection or sent an invalid response. If it expects TLS, use \
+         https:// in TENURE_ADDR or -address.",
+    )
+}

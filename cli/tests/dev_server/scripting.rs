@@ -1,0 +1,124 @@
+//! Flags and defaults that scripts written for Vault rely on.
+
+use crate::DevServer;
+
+#[test]
+fn flags_after_the_data_are_flags_and_not_fields() {
+    let server = DevServer::start();
+    server.fails("tenure kv put secret/a k=v -cas=7", 2, "check-and-set");
+    server.fails(
+        "tenure write cubbyhole/a k=v -misspelled=1",
+        1,
+        "unexpected argument",
+    );
+    assert_eq!(
+        server.run("tenure kv put secret/a k=-v -field=version"),
+        "1"
+    );
+    assert_eq!(
+        server.run("tenure read -field=data secret/data/a"),
+        "map[k:-v]"
+    );
+    server.run("tenure kv put secret/a -- -key=v");
+    assert_eq!(
+        server.run("tenure read -field=data secret/data/a"),
+        "map[-key:v]"
+    );
+}
+
+#[test]
+fn wrapping_endpoint_has_a_default_ttl() {
+    let server = DevServer::start();
+    let wrap = "tenure write -field=wrapping_token_ttl sys/wrapping/wrap k=v";
+    assert_eq!(server.run(wrap), "300");
+    assert_eq!(server.run(&format!("{wrap} -wrap-ttl=1m")), "60");
+    assert_eq!(server.run(&format!("VAULT_WRAP_TTL=2m {wrap}")), "120");
+    let unwrap =
+        "tenure write -field=wrapping_token sys/wrapping/wrap k=v | tenure unwrap -field=k -";
+    assert_eq!(server.run(unwrap), "v");
+}
+
+#[test]
+fn kv_patch_rw_works_without_the_patch_capability() {
+    let server = DevServer::start();
+    server
+        .run(r#"echo '{"a":"1","b":"1","n":12345678901234567890123}' | tenure kv put secret/s -"#);
+    let token = server.token_with(r#"path "secret/data/s" { capabilities = ["read", "update"] }"#);
+    let patch = format!("TENURE_TOKEN={token} tenure kv patch");
+    server.fails(
+        &format!("{patch} -method=patch secret/s a=2"),
+        2,
+        "permission denied",
+    );
+    server.run(&format!(
+        r#"echo '{{"b":null}}' | {patch} -method=rw secret/s - a=2"#
+    ));
+    for cas in [0, 1] {
+        server.fails(
+            &format!("{patch} -method=rw -cas={cas} secret/s a=3"),
+            2,
+            "check-and-set",
+        );
+    }
+    let data = server.run("tenure read -field=data secret/data/s");
+    assert_eq!(data, "map[a:2 n:12345678901234567890123]");
+
+    server.run("tenure kv delete secret/s");
+    server.fails(&format!("{patch} -method=rw secret/s a=3"), 2, "deleted");
+    server.fails(
+        "tenure kv patch -method=rw secret/missing a=3",
+        2,
+        "Error reading",
+    );
+}
+
+#[test]
+fn token_revoke_by_path_revokes_only_tokens_from_that_path() {
+    let server = DevServer::start();
+    server.run(
+        "tenure token role write ci
+         tenure token create -role=ci -policy=default -field=token > from-role
+         tenure token create -policy=default -field=token > other",
+    );
+    let token = server.token_with(r#"path "sys/leases/*" { capabilities = ["update"] }"#);
+    let revoke = "tenure token revoke -mode=path auth/token/create/ci/";
+    server.fails(&format!("TENURE_TOKEN={token} {revoke}"), 2, "sudo");
+    server.fails("tenure token revoke -mode=path /", 2, "Error revoking");
+    server.run(&format!(
+        "tenure token lookup @from-role; {revoke}; tenure token lookup @other"
+    ));
+    server.fails(
+        "tenure token lookup @from-role",
+        2,
+        "Error looking up token",
+    );
+}
+
+#[test]
+fn entity_alias_is_rejected_without_creating_a_token() {
+    let server = DevServer::start();
+    let before = server.run("tenure list auth/token/accessors");
+    server.fails("tenure token create -entity-alias=ann", 1, "not supported");
+    assert_eq!(server.run("tenure list auth/token/accessors"), before);
+}
+
+#[test]
+fn auth_tune_stores_the_listing_visibility() {
+    let visibility = DevServer::start().run(
+        "tenure auth enable userpass >&2
+         tenure auth tune -listing-visibility=unauth userpass >&2
+         tenure read -field=listing_visibility sys/auth/userpass/tune",
+    );
+    assert_eq!(visibility, "unauth");
+}
+
+#[test]
+fn progress_is_not_written_to_a_pipe() {
+    // Reading from a slow pipe keeps the command busy for longer than the first draw takes.
+    let output = DevServer::start().shell(
+        "tenure operator raft snapshot save backup.snap
+         (sleep 1; cat backup.snap) | tenure operator raft snapshot inspect /dev/stdin",
+    );
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    assert!(output.status.success());
+}
