@@ -87,6 +87,7 @@ docs: ## regenerate the reference pages and the tables of tests in docs/
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-backends --test docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent --test template_docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent inject
+	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-cli --lib reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test docs
 
 lint: ## clippy; warnings are errors

@@ -18,8 +18,8 @@ use tokio::io::AsyncWriteExt;
 
 use crate::{ensure, run, text};
 
-/// Commands that would start, seal or step down a server.
-const SKIPPED_COMMANDS: [&str; 3] = ["server", "operator seal", "operator step-down"];
+/// Commands that would write files, or start, seal or step down a server.
+const SKIPPED_COMMANDS: [&str; 4] = ["man", "server", "operator seal", "operator step-down"];
 /// The command that runs until it is interrupted.
 const ENDLESS: [&str; 2] = ["lease", "watch"];
 /// The exit code after an interrupt.
@@ -223,7 +223,7 @@ async fn check_case(shell: &Shell, case: &Case) -> Outcome<usize> {
     let code = code.filter(|code| *code <= 2).ok_or_else(describe)?;
     ensure(code == 0 || !stderr.trim().is_empty(), describe)?;
     ensure(!stderr.contains("panicked at"), describe)?;
-    let warns_about_secret = stderr.contains("stands on the command line");
+    let warns_about_secret = stderr.contains("passed on the command line");
     let secret = stderr.contains(ROOT) || (warns_about_secret && stderr.contains(MISPLACED));
     ensure(!secret, describe)?;
     Ok(code)

@@ -9,6 +9,7 @@ use super::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{keys_report, print_warnings},
+    progress::{Progress, Unit},
 };
 
 /// Keys per request.
@@ -30,7 +31,7 @@ pub(crate) enum ListDepth {
 pub(crate) struct ListArgs {
     /// Path to list, such as secret/metadata/
     #[arg(value_name = "PATH")]
-    path: String,
+    pub(super) path: String,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -92,9 +93,11 @@ async fn fetch_all(
 ) -> Result<(Vec<String>, Vec<String>), Failure> {
     let mut warnings = BTreeSet::new();
     let (mut keys, mut page_token) = (Vec::new(), String::new());
+    let progress = Progress::start("Listing keys", Unit::ListMatch);
     loop {
         let page = fetch_page(depth, client, path, &page_token).await;
         let (more, next, page_warnings) = page.map_err(|error| Failure::call("listing", &error))?;
+        progress.counter().add(more.len());
         keys.extend(more);
         warnings.extend(page_warnings);
         if keys.len() > KEYS_MAX {

@@ -7,6 +7,8 @@ mod auth;
 mod completion;
 mod delete;
 mod dev_cluster;
+pub(crate) mod dry_run;
+mod http_request;
 mod kv;
 mod lease;
 mod list;

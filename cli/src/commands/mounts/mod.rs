@@ -2,6 +2,7 @@
 //! prefix.
 
 mod enable;
+pub(super) mod http_request;
 mod tune;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -13,6 +14,7 @@ use super::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{mounts_report, print_warnings},
+    progress,
 };
 
 /// The path prefix of auth mounts.
@@ -136,8 +138,7 @@ fn options(version: Option<u32>, entries: &[String]) -> Result<BTreeMap<String, 
 async fn disable(kind: Kind, args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let (path, name) = (trim_slashes(&args.path), kind.name());
-    let unmounted = client
-        .unmount(&kind.path(path))
+    let unmounted = progress::wait("Disabling mount", client.unmount(&kind.path(path)))
         .await
         .map_err(|error| Failure::call(&format!("disabling {name}"), &error))?;
     let message = format!("Success! Disabled the {name} (if it existed) at: {path}/");
@@ -175,10 +176,12 @@ async fn remount(kind: Kind, args: MoveArgs, context: &mut Context<'_>) -> Resul
         trim_slashes(&args.to),
         kind.name(),
     );
-    client
-        .remount(&kind.path(from), &kind.path(to))
-        .await
-        .map_err(|error| Failure::call(&format!("moving {name}"), &error))?;
+    progress::wait(
+        "Moving mount",
+        client.remount(&kind.path(from), &kind.path(to)),
+    )
+    .await
+    .map_err(|error| Failure::call(&format!("moving {name}"), &error))?;
     let message = format!("Success! Moved {name} {from}/ to: {to}/");
     context.console.line(&message)?;
     Ok(code::OK)
