@@ -235,9 +235,7 @@ fn static_seal_key_can_be_rotated() {
                 WAIT_TIMEOUT,
                 async || {
                     let log = first_node_log(&mut cluster)?;
-                    ensure(log.contains("sealed anew by its provider"), || {
-                        "not yet".into()
-                    })
+                    ensure(log.contains("rewrapped the root key"), || "not yet".into())
                 },
             )
             .await?;

@@ -39,7 +39,7 @@ fn denial_names_the_missing_capability_and_logs_the_rule() {
         let error = blind.unmount("secret").await.err().ok_or("unmounted")?;
         ensure(error.message() == expected, || error.to_string())?;
         let error = seeing.unmount("secret").await.err().ok_or("unmounted")?;
-        let rule = r#" (path "sys/mounts/*" of the policy seeing decides, and grants read)"#;
+        let rule = r#" (the deciding rule, path "sys/mounts/*" in policy seeing, grants read)"#;
         ensure(error.message() == format!("{expected}{rule}"), || {
             error.to_string()
         })?;
@@ -53,7 +53,7 @@ fn denial_names_the_missing_capability_and_logs_the_rule() {
             let logs: String = logs.collect::<Result<_, _>>().map_err(text)?;
             let mut lines = logs
                 .lines()
-                .filter(|line| line.contains("a call was denied"));
+                .filter(|line| line.contains("request denied by policy"));
             let has_all_details = |line: &str| {
                 ["sys/mounts/secret", "delete", &accessor, "policy blind"]
                     .iter()

@@ -315,7 +315,7 @@ fn cubbyholes_and_unmounted_paths() {
                     "cubbyhole/?after=b",
                     "",
                     200,
-                    r#"{"data":{"keys":["a/"]},"warnings":["after and limit: lists of the cubbyhole aren't cut"]}"#,
+                    r#"{"data":{"keys":["a/"]},"warnings":["after and limit are ignored for cubbyhole lists"]}"#,
                 ),
                 ("PUT", "cubbyhole/a/b", r#"{"c":"w"}"#, 204, ""),
                 ("GET", "cubbyhole/a/b", "", 200, r#"{"data":{"c":"w"}}"#),

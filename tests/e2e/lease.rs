@@ -221,7 +221,10 @@ async fn wait_for_cleanup(cluster: &mut ServerCluster, node: usize, leases: u64)
     wait_until("the leases are cleaned up", WAIT_TIMEOUT, async || {
         let text = std::fs::read_to_string(&log).map_err(text)?;
         let (mut found, mut late) = (0, 0);
-        for line in text.lines().filter(|line| line.contains("clearing away")) {
+        for line in text
+            .lines()
+            .filter(|line| line.contains("deleting expired records"))
+        {
             found += field(line, "leases").unwrap_or(0);
             late = late.max(field(line, "late_ms").unwrap_or(0));
         }

@@ -59,10 +59,10 @@ fn survivor_recovers_as_the_only_member() {
         ensure_fails_with(&recover(&cluster, survivor, &["-yes"])?, "stop it first")?;
         ensure_fails_with(
             &recover(&cluster, lost[0], &["-yes"])?,
-            "no node of a cluster",
+            "contains no node data",
         )?;
         cluster.node_mut(survivor)?.kill();
-        ensure_fails_with(&recover(&cluster, survivor, &[])?, "nothing was changed")?;
+        ensure_fails_with(&recover(&cluster, survivor, &[])?, "Nothing was changed")?;
         let done = recover(&cluster, survivor, &["-yes"])?;
         let stdout = String::from_utf8_lossy(&done.stdout);
         ensure(done.status.success(), || format!("{done:?}"))?;

@@ -37,7 +37,7 @@ fn sighup_reloads_the_configuration() {
             let new = format!("max_lease_ttl = \"1h\"\n{new}");
             std::fs::write(&path, &new).map_err(text)?;
             cluster.node_mut(0)?.process()?.hang_up();
-            wait_for_log(&mut cluster, "the configuration was read again").await?;
+            wait_for_log(&mut cluster, "reloaded the configuration").await?;
             wait_for_log(&mut cluster, "key=\"cluster_name\"").await?;
             create(&cluster, &large).await?.must_be(413)?;
             let created = create(&cluster, r#"{"ttl": "9h"}"#)
@@ -52,7 +52,7 @@ fn sighup_reloads_the_configuration() {
 
             std::fs::write(&path, new.replace("log_level", "log_levle")).map_err(text)?;
             cluster.node_mut(0)?.process()?.hang_up();
-            wait_for_log(&mut cluster, "the old one stays in force").await?;
+            wait_for_log(&mut cluster, "keeping the previous one").await?;
             create(&cluster, "{}").await?.must_be(200).map(drop)
         },
     );

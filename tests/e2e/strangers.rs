@@ -180,7 +180,7 @@ fn duplicate_name_does_not_evict_a_live_member() {
             let active = cluster.wait_active().await?;
             let log = cluster.node_mut(active)?.process()?.stderr().to_owned();
             let log = std::fs::read_to_string(log).map_err(text)?;
-            ensure(log.contains("claims the name of a member"), || {
+            ensure(log.contains("uses the name of a running member"), || {
                 "the leader logged no warning".into()
             })?;
             scenario.log("the live member was kept");
@@ -242,7 +242,7 @@ fn join_challenge_does_not_reveal_the_root_key() {
             let log = cluster.node_mut(0)?.process()?.stderr().to_owned();
             let log = std::fs::read_to_string(log).map_err(text)?;
             ensure(
-                log.contains("a new node was let in because the seal's provider opens"),
+                log.contains("admitted a new node that has access to the seal provider"),
                 || "the leader logged no warning".into(),
             )?;
 

@@ -131,12 +131,12 @@ fn old_key_versions_can_be_retired() {
             cluster.restart(0).await?;
             logged(&mut cluster, &["transit/decrypt/unseal", "400", "too old"]).await?;
             transit.set_min_version(1).await?;
-            logged(&mut cluster, &["sealed anew", "v2"]).await?;
+            logged(&mut cluster, &["rewrapped the root key", "v2"]).await?;
 
             scenario.log("version 2 is retired while the node runs");
             transit.rotate().await?;
             transit.set_min_version(3).await?;
-            logged(&mut cluster, &["sealed anew", "v3"]).await?;
+            logged(&mut cluster, &["rewrapped the root key", "v3"]).await?;
             restart_and_unseal(&mut cluster).await?;
 
             scenario.log("a snapshot from version 1 is restored while the transit server is down");

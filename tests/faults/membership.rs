@@ -124,7 +124,7 @@ fn join_tokens_are_single_node_and_expire() {
     cluster.join_with(first, &token).unwrap();
     let error = cluster.join_with(second, &token).unwrap_err();
     assert!(
-        format!("{error:?}").contains("the cluster refused"),
+        format!("{error:?}").contains("the cluster rejected the join"),
         "another key: {error}"
     );
     // Expiry is measured in cluster time, so wait for that to pass.
@@ -140,7 +140,7 @@ fn join_tokens_are_single_node_and_expire() {
     });
     let error = cluster.join_with(second, &short).unwrap_err();
     assert!(
-        format!("{error:?}").contains("the cluster refused"),
+        format!("{error:?}").contains("the cluster rejected the join"),
         "expired: {error}"
     );
     let mut forged = cluster.create_join_token(60_000);
@@ -154,7 +154,7 @@ fn join_tokens_are_single_node_and_expire() {
     forged.replace_range(middle..=middle, other);
     let error = cluster.join_with(second, &forged).unwrap_err();
     assert!(
-        format!("{error:?}").contains("the cluster refused"),
+        format!("{error:?}").contains("the cluster rejected the join"),
         "forged: {error}"
     );
     for garbage in ["x", "tenure-join.", "tenure-join.AAAA"] {
@@ -245,7 +245,7 @@ fn removed_node_id_is_not_reused() {
     assert_eq!(cluster.restart(index).id, 0, "it has no id any more");
     let error = cluster.join_with(index, &token).unwrap_err();
     assert!(
-        format!("{error:?}").contains("the cluster refused"),
+        format!("{error:?}").contains("the cluster rejected the join"),
         "by its old token: {error}"
     );
     cluster.join(index);

@@ -215,7 +215,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
         ),
         (
             top("api_addr \"a\" {}"),
-            "api_addr: is a value: write key = value",
+            "api_addr: is not a stanza; write key = value",
         ),
         (top("api_addr = \"host:1\""), "must begin with https://"),
         (
@@ -284,7 +284,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
         (top("max_lease_ttl = 0.5"), "max_lease_ttl: is less than 1s"),
         (
             top("telemetry {}\ntelemetry {}"),
-            "tenure.hcl:8:11: telemetry: there is a telemetry stanza before",
+            "tenure.hcl:8:11: telemetry: only one telemetry stanza is allowed",
         ),
         (
             top("storage \"raft\" { path = \"/e\" }"),
@@ -296,20 +296,20 @@ fn invalid_input_is_rejected_with_key_and_line() {
         ),
         (
             format!("{PLAIN}storage {{\n path = \"/d\"\n}}"),
-            "needs a type",
+            "requires a type",
         ),
         (
             format!("{RAFT}listener \"udp\" {{ }}"),
             "only listener \"tcp\" and \"unix\"",
         ),
-        (unix(""), "listener \"unix\": address: is needed"),
+        (unix(""), "listener \"unix\": address: is required"),
         (
             unix("address = \"/s\"\n socket_mode = \"rw\""),
             "not a valid file mode",
         ),
         (
             unix("address = \"/s\"\n socket_user = \"no one at all\""),
-            "is not in /etc/passwd: write its number",
+            "was not found in /etc/passwd; use its numeric ID",
         ),
         (
             unix("address = \"/s\"\n proxy_protocol_behavior = \"use_always\""),
@@ -331,20 +331,20 @@ fn invalid_input_is_rejected_with_key_and_line() {
         ),
         (
             tls("address = \"127.0.0.1:1\""),
-            "tls_cert_file: is needed; without TLS say",
+            "tls_cert_file: is required; to run without TLS, set",
         ),
-        (tls("tls_cert_file = \"/c\""), "tls_key_file: is needed"),
+        (tls("tls_cert_file = \"/c\""), "tls_key_file: is required"),
         (
             tls(
                 "tls_cert_file = \"/c\"\n tls_key_file = \"/k\"\n tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA\"",
             ),
-            "none of these is offered; there are TLS_ECDHE",
+            "none of these cipher suites is supported; choose from TLS_ECDHE",
         ),
         (
             tls(
                 "tls_cert_file = \"/c\"\n tls_key_file = \"/k\"\n tls_min_version = \"tls13\"\n tls_max_version = \"tls12\"",
             ),
-            "is below tls_min_version",
+            "must not be lower than tls_min_version",
         ),
         (
             tls("tls_cert_file = \"/c\"\n tls_key_file = \"/k\"\n tls_min_version = \"tls10\""),
@@ -354,7 +354,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
             tls(
                 "tls_cert_file = \"/c\"\n tls_key_file = \"/k\"\n tls_require_and_verify_client_cert = true",
             ),
-            "needs tls_client_ca_file",
+            "requires tls_client_ca_file",
         ),
         (
             listener("address = \"0.0.0.0:8200\""),
@@ -371,7 +371,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
         (listener("max_connections = \"many\""), "not a whole number"),
         (
             listener("x_forwarded_for_client_cert_header = \"x-client-cert\""),
-            "taken from connections alone",
+            "accepted only from the TLS connection",
         ),
         (listener("tls_dissable = true"), "tls_dissable: unknown key"),
         (storage("node_id = \" a\""), "node_id"),
@@ -411,7 +411,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
 fn invalid_files_are_rejected() {
     let env = Environment::from_pairs([], Some("h"));
     let error = |files: &[(&str, &str)]| load_in(files, &env).unwrap_err().to_string();
-    assert!(error(&[("a.txt", "")]).contains("holds no .hcl or .json"));
+    assert!(error(&[("a.txt", "")]).contains("contains no .hcl or .json"));
     assert!(error(&[("a.json", "[]")]).contains("a.json:1:1: syntax error: expected a key"));
     assert!(error(&[("a.json", "{")]).contains("a.json:1:2: syntax error"));
     let missing = Config::load(&[PathBuf::from("/nonexistent/x.hcl")], &env).unwrap_err();
@@ -450,14 +450,14 @@ fn windows_encodings_are_handled() {
         load(&utf16)
             .unwrap_err()
             .to_string()
-            .contains("tenure.conf: is UTF-16")
+            .contains("tenure.conf: the file is UTF-16")
     );
     let latin1: Vec<u8> = text.chars().map(|c| c as u8).collect();
     assert!(
         load(&latin1)
             .unwrap_err()
             .to_string()
-            .contains("line 7 is not UTF-8")
+            .contains("line 7 is not valid UTF-8")
     );
     let quotes = text.replace('"', "\u{201d}");
     assert!(

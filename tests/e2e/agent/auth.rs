@@ -369,7 +369,7 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
             "deceived",
             &config("auth/approle/role/web/secret-id"),
         )?;
-        agent.wait_for_log("it isn't opened", 1).await?;
+        agent.wait_for_log("was not unwrapped", 1).await?;
         agent.stop()?;
 
         let agent = Agent::start(scenario, &cluster, "first", &config(path))?;
@@ -377,7 +377,7 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
         agent.stop()?;
         let agent = Agent::start(scenario, &cluster, "second", &config(path))?;
         agent
-            .wait_for_log("the token of before still lives", 1)
+            .wait_for_log("reusing the token from the previous run", 1)
             .await?;
         agent.wait_for_log("renewed auth token", 1).await?;
         let now = std::fs::read_to_string(dir.join("token")).map_err(text)?;

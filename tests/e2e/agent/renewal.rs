@@ -142,7 +142,7 @@ fn leases_are_renewed_when_no_stream_is_available() {
                 .map_err(text)?;
             fixture
                 .agent
-                .wait_for_log("ended in the cluster", 1)
+                .wait_for_log("expired or revoked in the cluster", 1)
                 .await?;
             // Fill all nodes concurrently, before the first renewal is due.
             let nodes = fixture.cluster.nodes.iter();

@@ -212,7 +212,10 @@ fn sighup_reloads_templates_and_keeps_their_leases() {
 
             reload("{{ if }}")?;
             agent
-                .wait_for_log("the old templates stay in force", 1)
+                .wait_for_log(
+                    "failed to reload the templates; keeping the previous ones",
+                    1,
+                )
                 .await?;
             http.request("POST", &format!("sys/leases/revoke/{lease}"), "")
                 .await?

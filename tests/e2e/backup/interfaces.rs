@@ -105,7 +105,7 @@ fn cli_saves_and_restores() {
                 let rejected = tenure(&cluster, active, &args)?;
                 let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
                 ensure(rejected.status.code() == Some(1), || stderr.clone())?;
-                ensure(stderr.contains("cut off"), || stderr)?;
+                ensure(stderr.contains("truncated"), || stderr)?;
             }
             // A rejected save leaves no file.
             let lost = dir.join("lost.snap");

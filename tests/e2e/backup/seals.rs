@@ -115,7 +115,7 @@ fn own_snapshot_is_restorable_after_seal_key_rotation() {
             restart_with(&mut cluster, static_seal(2, Some(1))).await?;
             wait_until("the root key is rewrapped", WAIT_TIMEOUT, async || {
                 ensure(
-                    first_node_log(&mut cluster)?.contains("sealed anew"),
+                    first_node_log(&mut cluster)?.contains("rewrapped the root key"),
                     || "not yet".into(),
                 )
             })

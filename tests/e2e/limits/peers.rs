@@ -25,7 +25,7 @@ pub async fn peer_handshakes(node: &mut Node, limit: usize) -> Outcome<()> {
     let log = node.cluster.node_mut(0)?.process()?.stderr().to_owned();
     let has_evicted = || {
         let log = std::fs::read_to_string(&log).map_err(text)?;
-        Ok::<_, String>(log.contains("others came to a full port"))
+        Ok::<_, String>(log.contains("evicted because the peer port has too many handshakes"))
     };
     ensure(!has_evicted()?, || "evicted below the limit".into())?;
     // On a busy machine, the oldest handshakes may time out, and have to be replaced.

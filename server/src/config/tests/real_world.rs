@@ -63,9 +63,9 @@ max_lease_ttl = "876000h"
             "retry_join: the name \"third\"",
             "leader_tls_servername: ignored",
             "leader_client_key: ignored",
-            "tls_disable: is true: the certificate files mean nothing",
-            "max_request_size: is taken for 8388608",
-            "max_request_duration: 0 stands for the default",
+            "tls_disable: is true, so the certificate files are ignored",
+            "max_request_size: exceeds the maximum; using 8388608",
+            "max_request_duration: 0 selects the default",
             "service_registration: ignored: select ready pods in the Service",
             "statsd_address: ignored",
             "disable_hostname: ignored",
@@ -95,7 +95,7 @@ cluster_name = "second"
 seal "shamir" {}
 "#,
         warnings: &[
-            "cluster_name: is set again in line 10",
+            "cluster_name: is overridden on line 10",
             "api_addr: is not set; using",
             "plain text",
         ],
