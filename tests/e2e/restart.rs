@@ -288,7 +288,7 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usiz
             let new = read_from(log, *from).ok()?;
             let line = new
                 .lines()
-                .find(|line| line.contains("transferring leadership"))?;
+                .find(|line| line.contains("transferring leadership to="))?;
             parse_target(line)
         });
         found.ok_or("no line about it in the log")

@@ -195,7 +195,7 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<In
     let log = cluster.node_mut(leader)?.process()?.stderr().to_owned();
     let transfers = || {
         std::fs::read_to_string(&log)
-            .map_or(0, |log| log.matches("transferring leadership").count())
+            .map_or(0, |log| log.matches("transferring leadership to=").count())
     };
     let before = transfers();
     wait_until("the transfer begins", WAIT_TIMEOUT, async || {
