@@ -140,7 +140,7 @@ bench-build:
 
 agent-full: build ## an agent renews 10,000 leases and 10,000 tokens across a failover (about 10 minutes)
 	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e -- --include-ignored --nocapture \
-	  leases_survive_failover ten_thousand_tokens_survive_failover
+	  renewal::leases_survive_failover ten_thousand_tokens_survive_failover
 
 core-full: ## the tests of the core that make test leaves out: a tree of 100,000 tokens, a million ciphertexts
 	$(CARGO) test --locked --release -p tenure-core -- --ignored

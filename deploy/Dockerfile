@@ -1,14 +1,14 @@
 # syntax=docker/dockerfile:1
 #
-# The image of `tenure`: the server, and the command line for `kubectl exec`.
+# Builds the `tenure` image, which contains the server and the CLI for `kubectl exec`.
 #
 #     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.1.0 .
 #
-# Needs BuildKit (Docker's default). RocksDB is compiled once, for some minutes, and kept
-# in a cache of the builder.
+# Requires BuildKit (Docker's default). The first build spends several minutes compiling RocksDB;
+# later builds use the builder's cache.
 
 FROM rust:1.95-trixie AS build
-# What .ci/setup would install, in a layer of its own.
+# Install the packages that .ci/setup needs in a separate layer.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends g++ make libclang-dev \
     && rm -rf /var/lib/apt/lists/*
@@ -22,11 +22,12 @@ RUN --mount=type=cache,id=tenure-rocksdb,target=/root/.cache/tenure,sharing=lock
     && cp target/release/tenure /tenure \
     && mkdir /data
 
-# glibc, libgcc and libstdc++ of the same Debian release, and nothing else: no shell, no package manager.
+# Provides only glibc, libgcc and libstdc++, from the same Debian release. It has no shell or
+# package manager.
 FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build /tenure /usr/local/bin/tenure
 COPY --from=build --chown=65532:65532 /data /var/lib/tenure
-# By number, so that Kubernetes can tell that it isn't root.
+# A numeric ID lets Kubernetes verify that the user is not root.
 USER 65532:65532
 # Clients, peers, health checks, metrics.
 EXPOSE 8200 8201 8202 9200

@@ -1,7 +1,8 @@
-# What all nodes have in common. A node's own name and addresses come from its pod's name, by
-# the environment in statefulset.yaml. No secret belongs here.
+# Configuration shared by all nodes. Each node's name and addresses are derived from its pod name by
+# environment variables in statefulset.yaml. Do not put secrets here.
 #
-# Read when a server starts: after a change, restart the pods one by one (deploy/README.md).
+# The server reads this at startup. After a change, restart the pods one at a time
+# (deploy/README.md).
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -10,28 +11,28 @@ metadata:
     app.kubernetes.io/name: tenure
 data:
   tenure.hcl: |
-    # [::] is every address, of IPv4 too. On nodes whose kernel has IPv6 switched off write
-    # 0.0.0.0 in its place.
+    # [::] listens on all IPv4 and IPv6 addresses. Use 0.0.0.0 if the kernel has IPv6 disabled.
     listener "tcp" {
       address         = "[::]:8200"
       cluster_address = "[::]:8201"
-      # Plain text and health checks alone: the kubelet's gRPC probes speak no TLS.
+      # Serves only health checks, without TLS, because the kubelet's gRPC probes do not support
+      # TLS.
       health_address  = "[::]:8202"
       tls_cert_file   = "/etc/tenure/tls/tls.crt"
       tls_key_file    = "/etc/tenure/tls/tls.key"
     }
 
     storage "raft" {
-      # A folder below the volume: the server makes it, owns it and closes it to others, which
-      # it may not do with the volume's own top folder.
+      # Use a subdirectory of the volume. The server creates it and restricts its permissions, which
+      # it cannot do for the volume's root directory.
       path = "/var/lib/tenure/data"
-      # Every node, its own name too: a node that has no cluster yet asks them all.
+      # List every node, including this one. A node that has no cluster yet tries them all.
       retry_join { leader_peer_addr = "tenure-0.tenure-internal:8201" }
       retry_join { leader_peer_addr = "tenure-1.tenure-internal:8201" }
       retry_join { leader_peer_addr = "tenure-2.tenure-internal:8201" }
     }
 
-    # Plain text, without secrets; networkpolicy.yaml says who may read it.
+    # Metrics contain no secrets and are served without TLS. networkpolicy.yaml restricts access.
     telemetry {
       prometheus_address = "[::]:9200"
     }

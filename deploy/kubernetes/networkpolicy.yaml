@@ -1,5 +1,5 @@
-# Who may connect. The port of the health checks is missing on purpose: the kubelet of a pod's
-# own machine is let in by every network, and nobody else has business there.
+# Allowed inbound connections. The health port is omitted on purpose: only the kubelet needs it, and
+# network policies always allow traffic from a pod's own node.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,17 +13,17 @@ spec:
   policyTypes:
     - Ingress
   ingress:
-    # Clients, from anywhere: TLS and a token are asked of them. Narrow it to those you know.
+    # Clients, from any address. They need TLS and a token. Restrict this to your known clients.
     - ports:
         - port: grpc
-    # The nodes among themselves.
+    # Traffic between Tenure nodes.
     - from:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: tenure
       ports:
         - port: peers
-    # Prometheus. Name the namespace that yours runs in.
+    # Prometheus. Set the namespace that it runs in.
     - from:
         - namespaceSelector:
             matchLabels:

@@ -1,7 +1,6 @@
-# Two of three are a quorum, so draining machines may take one pod at a time. A sealed pod is not
-# ready and counts as the one that is missing: the next machine is drained only after the pod
-# of the last one was unsealed. That is also why unhealthy pods are not always evicted: a
-# sealed pod still votes.
+# Quorum is two of three nodes, so a drain may evict one pod at a time. A sealed pod is not ready
+# and counts as unavailable, so the next drain waits until the evicted pod is unsealed. A sealed pod
+# still votes, which is why unhealthy pods are not always evictable.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

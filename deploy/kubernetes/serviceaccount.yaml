@@ -1,5 +1,5 @@
-# By its token the cluster knows Tenure when it is asked whose the tokens of other pods are
-# (tokenreview.yaml). Only pods that say so have it: those of the StatefulSet do.
+# Tenure authenticates with this account's token when it reviews other pods' tokens
+# (tokenreview.yaml). The token is mounted only in pods that opt in, as the StatefulSet's do.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

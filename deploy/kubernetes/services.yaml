@@ -1,5 +1,4 @@
-# For clients: the pods that are unsealed and serve, active or standby. Any of them answers
-# any call.
+# The client service. It routes to unsealed pods, active or standby; each can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,9 +14,9 @@ spec:
       targetPort: grpc
       appProtocol: grpc
 ---
-# For the nodes among themselves, and for whoever means one node: stable names such as
-# tenure-0.tenure-internal. Pods that are not ready are among them, because a sealed node
-# votes, replicates and has to be found by the one that unseals it.
+# Stable DNS names, such as tenure-0.tenure-internal, for peer traffic and for addressing one node.
+# Pods that are not ready are included, because a sealed node votes, replicates and must be
+# reachable for unsealing.
 apiVersion: v1
 kind: Service
 metadata:

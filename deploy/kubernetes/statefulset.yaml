@@ -10,17 +10,16 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: tenure
-  # A pod is ready only when people have brought their key shares and it found a leader. In
-  # order, the next pod would not start before that; and after a power cut the first could not
-  # find a leader, because it has no quorum alone: nothing would ever start.
+  # A pod is ready only once it is unsealed and has a leader. With ordered startup, each pod would
+  # wait for the previous one. After a full outage the first pod has no quorum, so the cluster would
+  # never start.
   podManagementPolicy: Parallel
-  # A restarted pod is sealed until people unseal it. RollingUpdate would restart a pod
-  # whenever someone applies a change, at an hour when nobody may be there with a share, and
-  # waits for readiness only. With OnDelete the operator chooses when: delete a pod, unseal
-  # it, then the next one (deploy/README.md, "Upgrade").
+  # A restarted pod is sealed until an operator unseals it. RollingUpdate would restart pods on
+  # every applied change, even when no key holder is available, and waits only for readiness. With
+  # OnDelete, the operator deletes and unseals one pod at a time (deploy/README.md, "Upgrade").
   updateStrategy:
     type: OnDelete
-  # A volume holds what the cluster acknowledged: only people delete it.
+  # Volumes hold acknowledged writes, so they are never deleted automatically.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -30,33 +29,33 @@ spec:
         app.kubernetes.io/name: tenure
     spec:
       serviceAccountName: tenure
-      # For logins of other pods (tokenreview.yaml).
+      # Needed for Kubernetes auth (tokenreview.yaml).
       automountServiceAccountToken: true
-      # Otherwise Kubernetes adds variables named after services: TENURE_PORT and the like.
+      # Otherwise Kubernetes injects variables named after services, such as TENURE_PORT.
       enableServiceLinks: false
-      # On SIGTERM the server hands leadership over (5 s at most), lets calls in flight end
-      # (drain_timeout, 10 s), and closes its store. With the pause of preStop that is 25 s at
-      # the worst; the rest is room for a slow disk. Shorter, and SIGKILL cuts calls off.
+      # On SIGTERM the server transfers leadership (up to 5 s), drains requests (drain_timeout, 10
+      # s) and closes its store. With the preStop delay, that takes up to 25 s. The rest is a margin
+      # for a slow disk. With a shorter period, SIGKILL can interrupt requests.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The volume and the secret belong to this group, so that the user can use them.
+        # This group owns the volume and the secret, which gives the user access to them.
         fsGroup: 65532
-        # Not all files of a large volume at every start.
+        # Avoid changing the ownership of every file at each start.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       affinity:
-        # Two nodes on one machine: its loss would be the loss of the quorum.
+        # Never run two nodes on one machine: losing it would lose quorum.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: tenure
-      # And in three zones, where there are three.
+      # Spread the pods over three zones if possible.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -66,7 +65,7 @@ spec:
               app.kubernetes.io/name: tenure
       containers:
         - name: tenure
-          # Build it from deploy/Dockerfile and name your registry.
+          # Build the image from deploy/Dockerfile and set your registry.
           image: registry.example.com/tenure:0.1.0
           imagePullPolicy: IfNotPresent
           args:
@@ -81,15 +80,15 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # What is a node's own: its name, and where others reach it. A pod that comes back
-            # has them again, on whatever machine and address.
+            # The node's name and advertised addresses. They stay the same when the pod moves to
+            # another machine or IP address.
             - name: TENURE_RAFT_NODE_ID
               value: $(POD_NAME)
             - name: TENURE_CLUSTER_ADDR
               value: https://$(POD_NAME).tenure-internal:8201
             - name: TENURE_API_ADDR
               value: https://$(POD_NAME).tenure-internal.$(POD_NAMESPACE).svc:8200
-            # For the command line in this pod: kubectl exec -it tenure-0 -- tenure status
+            # For the CLI in this pod: kubectl exec -it tenure-0 -- tenure status
             - name: TENURE_ADDR
               value: https://127.0.0.1:8200
             - name: TENURE_CACERT
@@ -103,8 +102,8 @@ spec:
               containerPort: 8202
             - name: metrics
               containerPort: 9200
-          # The listeners open when the store is read: after a crash that includes the log
-          # since the last snapshot. Five minutes for it.
+          # Listeners open after the store is loaded. After a crash, that includes replaying the log
+          # since the last snapshot. Allow five minutes.
           startupProbe:
             grpc:
               port: 8202
@@ -112,8 +111,8 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 150
-          # The process lives and its disk answers, sealed or not: a pod that waits for shares
-          # must not be restarted. A minute of silence, so that a stalled disk can come back.
+          # Checks that the process and its disk respond. It passes while sealed, so that a pod
+          # waiting for key shares is not restarted. A stalled disk gets a minute to recover.
           livenessProbe:
             grpc:
               port: 8202
@@ -121,7 +120,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Unsealed, and part of a cluster that has a leader.
+          # Passes when the node is unsealed and its cluster has a leader.
           readinessProbe:
             grpc:
               port: 8202
@@ -131,16 +130,16 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # The service stops sending clients here before the server stops listening.
+              # Let the service stop routing clients here before the server stops listening.
               sleep:
                 seconds: 5
           resources:
             requests:
               cpu: 500m
               memory: 1Gi
-            # Memory as requested: such a container is never swapped, whatever its machine does
-            # with the rest, and no key reaches a disk that way. No limit on the processor: a
-            # throttled leader misses its heartbeats.
+            # The memory limit equals the request, so Kubernetes never swaps the container and keys
+            # cannot reach the disk through swap. There is no CPU limit, because a throttled leader
+            # misses heartbeats.
             limits:
               memory: 1Gi
           securityContext:
@@ -162,12 +161,12 @@ spec:
         - name: config
           configMap:
             name: tenure-config
-        # tls.crt, tls.key and ca.crt, from cert-manager or by hand (deploy/README.md). The
-        # server reads them again when they change.
+        # tls.crt, tls.key and ca.crt, from cert-manager or created manually (deploy/README.md). The
+        # server reloads them when they change.
         - name: tls
           secret:
             secretName: tenure-tls
-            # 0440: for the group. Decimal, because octal isn't the same in every YAML.
+            # 0440 (group-readable), in decimal because YAML versions disagree on octal syntax.
             defaultMode: 288
   volumeClaimTemplates:
     - apiVersion: v1

@@ -1,9 +1,8 @@
-# Lets Tenure ask the cluster whose the token of a pod is: pods log in by their service accounts
-# (docs/kubernetes.md). This is all that Tenure may do at the Kubernetes API. Without such logins
-# leave the file out.
+# Lets Tenure validate service account tokens for Kubernetes auth (docs/kubernetes.md). This is
+# Tenure's only permission in the Kubernetes API. Omit this file if you do not use Kubernetes auth.
 #
-# A binding for the whole cluster has to name the namespace of the account: write the one that
-# Tenure runs in, if it isn't tenure.
+# A ClusterRoleBinding must name the account's namespace. Change it if Tenure does not run in
+# `tenure`.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:

@@ -1,9 +1,9 @@
-# The webhook that gives pods an agent when their annotations ask for one (docs/agent-kubernetes.md). It stands in
-# the namespace of Tenure, `tenure`, which the webhook's configuration has to name.
+# The webhook that injects an agent into annotated pods (docs/agent-kubernetes.md). It runs in
+# Tenure's namespace, `tenure`, which the webhook configuration must name.
 #
-# The certificate is in the Secret tenure-agent-injector-tls, for the name tenure-agent-injector.tenure.svc. By
-# hand: docs/agent-kubernetes.md. With cert-manager: a Certificate with that secretName, and on the
-# MutatingWebhookConfiguration the annotation
+# The Secret tenure-agent-injector-tls holds a certificate for tenure-agent-injector.tenure.svc. To
+# create it manually, see docs/agent-kubernetes.md. With cert-manager, create a Certificate with
+# that secretName, and annotate the MutatingWebhookConfiguration with
 #     cert-manager.io/inject-ca-from: tenure/tenure-agent-injector
 # instead of caBundle.
 apiVersion: v1
@@ -12,7 +12,7 @@ metadata:
   name: tenure-agent-injector
   labels:
     app.kubernetes.io/name: tenure-agent-injector
-# It asks Kubernetes nothing: all that it needs is in the question.
+# The injector never calls the Kubernetes API: the admission request has everything it needs.
 automountServiceAccountToken: false
 ---
 apiVersion: apps/v1
@@ -22,7 +22,7 @@ metadata:
   labels:
     app.kubernetes.io/name: tenure-agent-injector
 spec:
-  # It keeps nothing, so that any number can answer. Two: one may restart.
+  # The injector is stateless. With two replicas, one can restart.
   replicas: 2
   selector:
     matchLabels:
@@ -64,12 +64,12 @@ spec:
               value: /etc/tenure/tls/tls.crt
             - name: AGENT_INJECT_TLS_KEY_FILE
               value: /etc/tenure/tls/tls.key
-            # What agents are told, unless a pod says something else.
+            # Defaults for injected agents. Pod annotations override them.
             - name: AGENT_INJECT_VAULT_ADDR
               value: https://tenure.tenure.svc:8200
             - name: AGENT_INJECT_VAULT_IMAGE
               value: registry.example.com/tenure:0.1.0
-            # The authority of Tenure's certificate: so no namespace needs a copy of it.
+            # Tenure's CA certificate. The injector passes it to agents, so namespaces need no copy.
             - name: AGENT_INJECT_VAULT_CACERT_BYTES
               valueFrom:
                 secretKeyRef:
@@ -94,7 +94,7 @@ spec:
             timeoutSeconds: 5
           lifecycle:
             preStop:
-              # The service stops sending questions here before the webhook stops listening.
+              # Let the service stop routing requests here before the webhook stops listening.
               sleep:
                 seconds: 5
           resources:
@@ -114,11 +114,11 @@ spec:
               mountPath: /etc/tenure/tls
               readOnly: true
       volumes:
-        # Read again when it changes.
+        # Reloaded when it changes.
         - name: tls
           secret:
             secretName: tenure-agent-injector-tls
-            # 0440: for the group.
+            # 0440 (group-readable).
             defaultMode: 288
 ---
 apiVersion: v1
@@ -150,7 +150,7 @@ webhooks:
         name: tenure-agent-injector
         namespace: tenure
         path: /mutate
-      # The authority of the webhook's certificate, in base64 (docs/agent-kubernetes.md writes it in).
+      # The webhook's CA certificate, in base64. docs/agent-kubernetes.md shows how to set it.
       caBundle: ""
     rules:
       - operations:
@@ -162,15 +162,15 @@ webhooks:
         resources:
           - pods
         scope: Namespaced
-    # While no webhook answers, pods start without an agent, and those that need their secrets don't get ready.
-    # With Fail no pod at all would start in the whole cluster, whether it asks for an agent or not.
+    # While the webhook is down, pods start without an agent, and those that need secrets do not
+    # become ready. With Fail, no pod in the cluster could start, even without annotations.
     failurePolicy: Ignore
-    # A webhook that comes later may add containers or volumes: it is asked again then, and changes nothing in a pod
-    # that has its agent.
+    # Run again if a later webhook adds containers or volumes. A pod that already has its agent is
+    # not changed.
     reinvocationPolicy: IfNeeded
     sideEffects: None
     timeoutSeconds: 10
-    # What the webhook itself needs in order to start must not wait for it: its own pods, Tenure's, the cluster's.
+    # Exclude the pods that the webhook needs in order to start: its own, Tenure's and the system's.
     namespaceSelector:
       matchExpressions:
         - key: kubernetes.io/metadata.name

@@ -1,6 +1,7 @@
-# An agent beside a service, by hand: what the webhook (injector.yaml) makes of annotations. The init container
-# writes the file before the service starts and the sidecar keeps it fresh. Both log in as the pod's service account
-# (docs/kubernetes.md makes the role `shop`).
+# A manually configured agent sidecar, equivalent to the one that injector.yaml generates from
+# annotations. The init container renders the file before the service starts, and the sidecar keeps
+# it up to date. Both log in with the pod's service account (docs/kubernetes.md creates the role
+# `shop`).
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -56,7 +57,7 @@ spec:
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
-        # Service and agent share the group, for which the file can be read.
+        # The service and the agent share this group, which can read the file.
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile:
@@ -109,7 +110,7 @@ spec:
           securityContext: *security
           volumeMounts: *mounts
       volumes:
-        # In memory: no secret reaches a disk.
+        # In memory, so that secrets never reach a disk.
         - name: home
           emptyDir:
             medium: Memory
@@ -119,7 +120,7 @@ spec:
         - name: agent
           configMap:
             name: orders-agent
-        # The authority of Tenure's certificate: ca.crt.
+        # Tenure's CA certificate, as ca.crt.
         - name: tls
           configMap:
             name: tenure-ca

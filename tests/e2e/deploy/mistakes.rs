@@ -67,7 +67,7 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (NETWORK, "    - ports:\n        - port: grpc", "    - from: [{podSelector: {}}]\n      ports:\n        - port: grpc", "NetworkPolicy: ports and sources"),
     (NETWORK, "    # Prometheus.", "    - ports:\n        - port: peers\n    # Prometheus.", "NetworkPolicy: ports and sources"),
     (NETWORK, "    - Ingress", "    - Egress", "policyTypes"),
-    (NETWORK, "# Who may", "kind: NetworkPolicy\n---\n# Who may", "exactly one NetworkPolicy"),
+    (NETWORK, "# Allowed inbound", "kind: NetworkPolicy\n---\n# Allowed inbound", "exactly one NetworkPolicy"),
     (REVIEW, "system:auth-delegator", "cluster-admin", "RBAC bindings"),
     (REVIEW, "    name: tenure\n", "    name: default\n", "RBAC bindings"),
     (BUDGET, "able: 1", "able: 2", "maxUnavailable"),
