@@ -40,6 +40,10 @@ fn dead_follower_is_logged_once() {
         ensure(lines.len() <= LINES_MAX, || {
             format!("{} lines: see {}", lines.len(), path.display())
         })?;
+        let name = format!("node={:?}", cluster.node(dead)?.name);
+        let names_peer = lines.iter().any(|line| line.contains(&name));
+        let has_raw_values = lines.iter().any(|line| line.contains("Unreachable"));
+        ensure(names_peer && !has_raw_values, || lines.join("\n"))?;
         // Apart from the timestamp, every line must be unique.
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for line in lines {

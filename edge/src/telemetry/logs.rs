@@ -173,8 +173,20 @@ fn filter(level: LogLevel) -> Targets {
         LogLevel::Warn => (LevelFilter::WARN, LevelFilter::WARN),
         LogLevel::Error => (LevelFilter::ERROR, LevelFilter::ERROR),
     };
+    // At WARN, these modules only repeat failed requests, which Tenure logs with the peer's name.
+    let raft_request_level = match dependency_level {
+        LevelFilter::WARN => LevelFilter::ERROR,
+        level => level,
+    };
     Targets::new()
         .with_default(dependency_level)
+        .with_target("openraft::core::heartbeat", raft_request_level)
+        .with_target("openraft::core::raft_core", raft_request_level)
+        .with_target("openraft::replication", raft_request_level)
+        .with_target(
+            "openraft::replication::snapshot_transmitter",
+            dependency_level,
+        )
         // RocksDB logs all of its options as warnings at every start.
         .with_target("rocksdb", LevelFilter::ERROR)
         .with_target(TENURE_TARGET_PREFIX, tenure_level)

@@ -216,7 +216,10 @@ impl<S> Session<'_, S> {
             _ => None,
         };
         match problem {
-            Some(problem) => Err(Unreachable::new(&Status::unavailable(problem)).into()),
+            Some(problem) => {
+                self.network.log_failure(problem);
+                Err(Unreachable::new(&Status::unavailable(problem)).into())
+            }
             None => Ok(result),
         }
     }

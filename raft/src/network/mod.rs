@@ -4,7 +4,7 @@
 //! error. This matters most for pre-votes, where a false grant would let an isolated node disrupt
 //! the cluster.
 
-use std::{future::Future, time::Duration};
+use std::{error::Error as _, future::Future, iter::successors, time::Duration};
 
 use futures_util::Stream;
 use openraft::{
@@ -83,7 +83,21 @@ impl Network {
     ) -> Result<RaftServiceClient<PeerChannel>, Unreachable<TypeConfig>> {
         self.peers
             .raft_client_on(self.target, Some(&self.node), lane)
-            .map_err(|e| Unreachable::new(&e))
+            .map_err(|error| {
+                self.log_failure(&error.to_string());
+                Unreachable::new(&error)
+            })
+    }
+
+    /// Logs a failed request with the peer's name. openraft's own warnings only have its ID.
+    fn log_failure(&self, reason: &str) {
+        let (node, address) = (&self.node.name, &self.node.peer_address);
+        tracing::warn!(
+            node,
+            address,
+            reason,
+            "request to a Raft peer failed; retrying"
+        );
     }
 
     /// Makes one unary call with openraft's deadline.
@@ -110,6 +124,7 @@ impl Network {
     }
 
     fn timed_out(&self, action: RPCTypes, limit: Duration) -> Timeout<TypeConfig> {
+        self.log_failure("the request timed out");
         Timeout {
             action,
             id: self.peers.own_id().unwrap_or_default(),
@@ -126,8 +141,13 @@ impl Network {
         limit: Duration,
         status: &Status,
     ) -> RPCError<TypeConfig> {
+        if status.code() == Code::DeadlineExceeded {
+            return self.timed_out(action, limit).into();
+        }
+        // For a transport error, only the innermost source says what happened.
+        let cause = successors(status.source(), |&error| error.source()).last();
+        self.log_failure(&cause.map_or_else(|| status.message().to_owned(), ToString::to_string));
         match status.code() {
-            Code::DeadlineExceeded => self.timed_out(action, limit).into(),
             Code::Cancelled | Code::Aborted => NetworkError::new(status).into(),
             // Connection failures and rejections tend to persist, so back off.
             _ => Unreachable::new(status).into(),
