@@ -131,6 +131,16 @@ fn usage(error: &clap::Error, arg_count: usize, console: &mut Console) -> u8 {
         }
         _ => code::LOCAL,
     };
+    if error.kind() == ErrorKind::UnknownArgument
+        && let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg)
+        && may_be_secret(argument)
+    {
+        console.error(
+            "error: unexpected argument that starts with a dash (not shown, because it may be a \
+             secret). Pass data as key=value; see -help for the flags",
+        );
+        return code;
+    }
     console.error(text.trim_end());
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
         let suggestions = suggest::similar_commands(&definition(), word);
@@ -139,6 +149,14 @@ fn usage(error: &clap::Error, arg_count: usize, console: &mut Console) -> u8 {
         }
     }
     code
+}
+
+/// Returns whether an argument starts with a dash but does not look like a flag's name.
+fn may_be_secret(argument: &str) -> bool {
+    let is_name = argument
+        .bytes()
+        .all(|byte| matches!(byte, b'a'..=b'z' | b'-' | b'_'));
+    argument.starts_with('-') && argument.len() > 2 && !is_name
 }
 
 /// Returns the definition of all commands, for shell completion and generated documentation.

@@ -1,7 +1,15 @@
-//! The `tenure` binary. The implementation is in the library crate.
+//! The `tenure` binary. All logic is in the library.
 
-use std::process::ExitCode;
+use std::io::Write;
 
-fn main() -> ExitCode {
-    ExitCode::from(tenure_cli::main(std::env::args_os()))
+fn main() {
+    let code = tenure_cli::main(std::env::args_os());
+    let _ = std::io::stdout().flush();
+    // A normal exit destroys RocksDB's global objects. That aborts the process, or hangs it, if a
+    // thread is still waiting for a slow disk after the shutdown timeout.
+    // SAFETY: `_exit` has no preconditions.
+    #[allow(unsafe_code)]
+    unsafe {
+        libc::_exit(code.into())
+    }
 }

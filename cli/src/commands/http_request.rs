@@ -77,7 +77,7 @@ fn translate_audit(command: AuditCommand) -> Result<HttpRequest, Failure> {
 }
 
 fn translate_policy(command: PolicyCommand) -> Result<HttpRequest, Failure> {
-    let path = |name: &str| format!("sys/policies/acl/{name}");
+    let path = |name: &str| format!("sys/policies/acl/{}", name.to_lowercase());
     Ok(match command {
         PolicyCommand::Write(args) => HttpRequest::write(
             path(&args.name),

@@ -27,6 +27,17 @@ fn flags_after_the_data_are_flags_and_not_fields() {
 }
 
 #[test]
+fn a_stray_secret_that_starts_with_a_dash_is_not_printed() {
+    let output = DevServer::start().shell("tenure kv put secret/a password= -Sup3rS3cret");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(
+        error.contains("unexpected argument") && !error.contains("S3cret"),
+        "{error}"
+    );
+}
+
+#[test]
 fn wrapping_endpoint_has_a_default_ttl() {
     let server = DevServer::start();
     let wrap = "tenure write -field=wrapping_token_ttl sys/wrapping/wrap k=v";
@@ -83,7 +94,10 @@ fn token_revoke_by_path_revokes_only_tokens_from_that_path() {
     let token = server.token_with(r#"path "sys/leases/*" { capabilities = ["update"] }"#);
     let revoke = "tenure token revoke -mode=path auth/token/create/ci/";
     server.fails(&format!("TENURE_TOKEN={token} {revoke}"), 2, "sudo");
-    server.fails("tenure token revoke -mode=path /", 2, "Error revoking");
+    for target in ["/", "hvs.token", "@token-file", "-"] {
+        let revoke = format!("tenure token revoke -mode=path {target}");
+        server.fails(&revoke, 1, "takes a path under auth/");
+    }
     server.run(&format!(
         "tenure token lookup @from-role; {revoke}; tenure token lookup @other"
     ));

@@ -48,9 +48,10 @@ impl Call for v1::ResumeExpirationRequest {
         _permit: &Permit<'_, Administer>,
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
+        // A restore pauses ("holds") expiration until an operator resumes it.
         let held = scope.context.view.get::<ExpirationHolds>(&())?;
         let held = held.ok_or_else(|| {
-            let message = "the expiration manager is not held";
+            let message = "there is nothing to resume: lease expiration is not paused";
             Error::new(Code::FailedPrecondition, "NOT_HELD", message)
         })?;
         let mut planned = Planned::read_only(v1::ResumeExpirationResponse {

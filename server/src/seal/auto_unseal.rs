@@ -63,7 +63,8 @@ pub async fn encrypt_and_verify(
     if decrypted == *root {
         return Ok(stored);
     }
-    let message = "the seal provider decrypted the root key to a different key than it encrypted";
+    let message =
+        "the seal provider verification failed: the decrypted root key does not match the original";
     Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message))
 }
 

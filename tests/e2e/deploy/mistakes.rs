@@ -82,5 +82,5 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (".dockerignore", "target\n", "target\nraft\n", "leaves out raft"),
     (MANUAL, "operator unseal", "operator unsael", "unsael"),
     (MANUAL, "remove-peer ", "remove-peer -name=", "remove-peer"),
-    (".ci/setup", "need+=(libclang-dev)", "need+=(libclang-dev cmake)", "packages of the image"),
+    (".ci/setup", "|| need libclang-dev", "|| need cmake", "packages of the image"),
 ];

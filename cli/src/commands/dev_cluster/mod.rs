@@ -84,10 +84,10 @@ async fn serve(nodes: &mut Vec<Node>, directory: &Path, options: &Options) -> Fa
     while !nodes.is_empty() {
         let (node, status) = next_exit(nodes).await;
         console.error(&format!(
-            "{} exited ({status}). To restart it, run:\n    tenure server -config='{}' &\n    \
-             tenure operator unseal -address={}",
+            "{} exited ({status}). To restart it, run the following. Ctrl-C here will not stop \
+             that process.\n    {} &\n    tenure operator unseal -address={}",
             node.name,
-            node.config.display(),
+            node.restart_command(),
             node.url(),
         ));
     }

@@ -20,7 +20,7 @@ const LOG_TAIL_LINES: usize = 10;
 pub(super) struct Node {
     pub name: String,
     pub pid: u32,
-    pub config: PathBuf,
+    config: PathBuf,
     log: PathBuf,
     api: SocketAddr,
     child: Child,
@@ -87,6 +87,16 @@ fn config(name: &str, data: &Path, own: Addresses, all: &[Addresses]) -> io::Res
     Ok(format!("{config:#}\n"))
 }
 
+/// Returns the environment variables that are set and must not reach a node. For example,
+/// `VAULT_RAFT_PATH` would point it at a real server's data.
+fn conflicting_variables() -> impl Iterator<Item = String> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names.filter(|name| match name.split_once('_') {
+        Some((_, "LOG_LEVEL" | "LOG_FORMAT" | "ADDR" | "TOKEN")) | None => false,
+        Some((prefix, _)) => ["TENURE", "VAULT", "BAO", "NOTIFY"].contains(&prefix),
+    })
+}
+
 impl Node {
     fn start(directory: &Path, name: &str, own: Addresses, all: &[Addresses]) -> io::Result<Self> {
         let data = directory.join(name);
@@ -94,15 +104,8 @@ impl Node {
         fs::write(&config_path, config(name, &data, own, all)?)?;
         let output = File::create(&log)?;
         let mut command = Command::new(std::env::current_exe()?);
-        // Variables such as VAULT_RAFT_PATH would point a node at a real server's data.
-        for (variable, _) in std::env::vars_os() {
-            let overrides = |prefix: &&str| variable.to_string_lossy().starts_with(prefix);
-            if ["TENURE_", "VAULT_", "BAO_", "NOTIFY_"]
-                .iter()
-                .any(overrides)
-            {
-                command.env_remove(variable);
-            }
+        for variable in conflicting_variables() {
+            command.env_remove(variable);
         }
         let child = command
             .args(["server", "--exit-with-parent", "--config"])
@@ -126,6 +129,18 @@ impl Node {
 
     pub fn url(&self) -> String {
         format!("http://{}", self.api)
+    }
+
+    /// Returns a shell command that starts the node again.
+    pub fn restart_command(&self) -> String {
+        let unset: String = conflicting_variables()
+            .map(|name| format!("-u {name} "))
+            .collect();
+        let env = if unset.is_empty() { "" } else { "env " };
+        format!(
+            "{env}{unset}tenure server -config='{}'",
+            self.config.display()
+        )
     }
 
     /// Waits until the process exits, and describes its exit status.

@@ -110,7 +110,7 @@ impl<'a> DryRun<'a> {
         interruptible(async {
             let request = http_request::translate(command, &mut context).await?;
             let text = match self.flag {
-                POLICY_FLAG => policy::render(&request),
+                POLICY_FLAG => policy::render(&request)?,
                 _ => self.curl_command(&request, env)?,
             };
             context.console.line(&text)?;

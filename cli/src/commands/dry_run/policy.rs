@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{HttpRequest, Operation};
+use crate::failure::Failure;
 
 /// The paths that require `sudo`. A trailing slash matches every path under it.
 const SUDO_PATHS: [&str; 23] = [
@@ -32,8 +33,15 @@ const SUDO_PATHS: [&str; 23] = [
     "sys/storage/raft/snapshot-force",
 ];
 
-/// Returns the policy in HCL.
-pub(super) fn render(request: &HttpRequest) -> String {
+/// Returns the policy in HCL. Fails if the path would grant access to other paths too.
+pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
+    let path = &request.path;
+    if path.contains('*') || path.contains("{{") || path.split('/').any(|segment| segment == "+") {
+        return Err(Failure::local(format!(
+            "Error: no policy can match only {path:?}: *, + and {{{{ have a special meaning in \
+             policy paths"
+        )));
+    }
     let capabilities = match request.operation {
         Operation::Read => r#""read""#,
         Operation::List => r#""list""#,
@@ -55,7 +63,9 @@ pub(super) fn render(request: &HttpRequest) -> String {
         }
         _ => "",
     };
-    format!("{note}path {path} {{\n  capabilities = [{capabilities}{sudo}]\n}}")
+    Ok(format!(
+        "{note}path {path} {{\n  capabilities = [{capabilities}{sudo}]\n}}"
+    ))
 }
 
 fn requires_sudo(request: &HttpRequest) -> bool {
@@ -71,6 +81,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn paths_with_wildcards_are_rejected() {
+        for path in ["secret/a*", "secret/+/a", "secret/{{identity.entity.id}}"] {
+            assert!(render(&HttpRequest::read(path)).is_err(), "{path}");
+        }
+        assert!(render(&HttpRequest::read("secret/a+b")).is_ok());
+    }
+
+    #[test]
     fn sudo_is_added_only_for_protected_paths() {
         for (path, expected) in [
             ("sys/auth", false),
@@ -83,7 +101,7 @@ mod tests {
             assert_eq!(requires_sudo(&HttpRequest::read(path)), expected, "{path}");
         }
         assert_eq!(
-            render(&HttpRequest::new(Operation::Write, "sys/rotate/config")),
+            render(&HttpRequest::new(Operation::Write, "sys/rotate/config")).unwrap(),
             "path \"sys/rotate/config\" {\n  capabilities = [\"create\", \"update\", \"sudo\"]\n}"
         );
     }

@@ -65,7 +65,7 @@ async fn translate_revoke(
     if args.after.is_some() {
         return Err(unsupported("-after"));
     }
-    if let Some(prefix) = args.path_prefix() {
+    if let Some(prefix) = args.path_prefix()? {
         let path = format!("sys/leases/revoke-prefix/{prefix}");
         return Ok(HttpRequest::new(Operation::Write, path));
     }

@@ -59,9 +59,20 @@ pub(crate) struct RevokeArgs {
 
 impl RevokeArgs {
     /// Returns the path to revoke, if the mode is `path`.
-    pub(super) fn path_prefix(&self) -> Option<&str> {
-        let target = self.target.as_deref().unwrap_or_default();
-        (self.mode == Some(Mode::Path)).then(|| target.trim_matches('/'))
+    pub(super) fn path_prefix(&self) -> Result<Option<&str>, Failure> {
+        if self.mode != Some(Mode::Path) {
+            return Ok(None);
+        }
+        let path = self.target.as_deref().unwrap_or_default().trim_matches('/');
+        // A token would match no path, and the command would report success without revoking it.
+        if path.split('/').next() != Some("auth") {
+            return Err(Failure::local(
+                "Error: -mode=path takes a path under auth/, such as auth/approle; nothing was \
+                 revoked. To revoke a token, omit -mode. For other paths, use `tenure lease revoke \
+                 -prefix`",
+            ));
+        }
+        Ok(Some(path))
     }
 }
 
@@ -77,7 +88,7 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     if let Some(after) = args.after {
         tokio::time::sleep(after).await;
     }
-    if let Some(prefix) = args.path_prefix() {
+    if let Some(prefix) = args.path_prefix()? {
         let client = args.connection.client(context.env, context.console)?;
         return revoke_prefix(&client, prefix, false, context).await;
     }
