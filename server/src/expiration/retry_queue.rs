@@ -10,7 +10,6 @@ use bytes::Bytes;
 use tenure_core::types::UnixMillis;
 use tokio::time::Instant;
 
-use super::scheduler::JobKind;
 use crate::limits::{CLEANUP_RETRY_ITEMS_MAX, CLEANUP_RETRY_MS_MAX, CLEANUP_RETRY_MS_MIN};
 
 /// A deferred unit of work.
@@ -18,8 +17,8 @@ use crate::limits::{CLEANUP_RETRY_ITEMS_MAX, CLEANUP_RETRY_MS_MAX, CLEANUP_RETRY
 pub(super) enum DeferredItem {
     /// The storage key of a time index row, tombstone, orphan marker or cleanup task.
     Row(Bytes),
-    /// A whole job, because the failing row is unknown or the queue is full.
-    WholeJob(JobKind),
+    /// A whole job, by name, because the failing row is unknown or the queue is full.
+    WholeJob(&'static str),
 }
 
 /// The deferred work, with one exponential backoff for all of it.
@@ -44,16 +43,16 @@ impl RetryQueue {
     }
 
     /// Returns whether a whole job is deferred.
-    pub(super) fn contains_job(&self, kind: JobKind) -> bool {
-        self.items.contains(&DeferredItem::WholeJob(kind))
+    pub(super) fn contains_job(&self, job: &'static str) -> bool {
+        self.items.contains(&DeferredItem::WholeJob(job))
     }
 
     /// Defers a row that the job failed to process, or the whole job if `row` is `None`. `at` is
     /// the time at which the row was due.
-    pub(super) fn defer(&mut self, kind: JobKind, row: Option<Bytes>, at: Option<UnixMillis>) {
+    pub(super) fn defer(&mut self, job: &'static str, row: Option<Bytes>, at: Option<UnixMillis>) {
         let item = match row {
             Some(row) if self.items.len() < CLEANUP_RETRY_ITEMS_MAX => DeferredItem::Row(row),
-            _ => DeferredItem::WholeJob(kind),
+            _ => DeferredItem::WholeJob(job),
         };
         self.items.insert(item);
         self.due_from = match (self.due_from, at) {
@@ -107,8 +106,8 @@ mod tests {
         assert!(queue.reset_if_empty());
         let mut backoff = first;
         for _ in 0..20 {
-            queue.defer(JobKind::Expiry, row("a"), Some(UnixMillis::new(7)));
-            queue.defer(JobKind::Expiry, row("b"), Some(UnixMillis::new(5)));
+            queue.defer("Expiry", row("a"), Some(UnixMillis::new(7)));
+            queue.defer("Expiry", row("b"), Some(UnixMillis::new(5)));
             assert!(queue.contains_row(|| Bytes::from_static(b"a")) && queue.len() == 2);
             assert!(!queue.reset_if_empty());
             tokio::time::advance(Duration::from_millis(backoff - 1)).await;
@@ -120,7 +119,7 @@ mod tests {
         }
         // The backoff resets once all deferred work has succeeded.
         assert!(queue.reset_if_empty());
-        queue.defer(JobKind::RevokedTokens, row("c"), None);
+        queue.defer("RevokedTokens", row("c"), None);
         tokio::time::advance(Duration::from_millis(first)).await;
         assert_eq!((queue.release_if_due(), queue.len()), (Some(None), 0));
         assert_eq!(queue.release_if_due(), None);
@@ -131,9 +130,9 @@ mod tests {
         let mut queue = RetryQueue::default();
         for number in 0..2 * CLEANUP_RETRY_ITEMS_MAX as u64 {
             let key = Bytes::copy_from_slice(&number.to_be_bytes());
-            queue.defer(JobKind::RevokedTokens, Some(key), None);
+            queue.defer("RevokedTokens", Some(key), None);
         }
         assert_eq!(queue.len(), CLEANUP_RETRY_ITEMS_MAX + 1);
-        assert!(queue.contains_job(JobKind::RevokedTokens) && !queue.contains_job(JobKind::Expiry));
+        assert!(queue.contains_job("RevokedTokens") && !queue.contains_job("Expiry"));
     }
 }

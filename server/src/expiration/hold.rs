@@ -1,0 +1,25 @@
+//! The hold that a restore puts on expiration.
+
+use tenure_core::{
+    state::{ExpirationHolds, read_plain},
+    types::UnixMillis,
+};
+
+use crate::{error::Error, state::StateView};
+
+/// Returns the time since which expiration has been held, or `None` if it is not held.
+///
+/// A restore holds expiration, because leases in the snapshot may have been renewed or revoked
+/// since it was taken. Expired records are still rejected on use, but are not deleted until an
+/// operator resumes expiration. Revocation cleanup, deletion of old events and idempotency records,
+/// and quota counting continue.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn expiration_hold(state: &StateView) -> Result<Option<UnixMillis>, Error> {
+    // Only a restore writes a hold.
+    match state.0.restores() {
+        0 => Ok(None),
+        _ => Ok(read_plain::<ExpirationHolds>(state, &())?),
+    }
+}

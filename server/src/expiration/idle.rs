@@ -1,0 +1,96 @@
+//! How long the manager sleeps when no job has work.
+
+use std::time::Duration;
+
+use tenure_core::{
+    state::{DueCursor, ReadError, View},
+    token,
+    types::UnixMillis,
+};
+
+use super::{jobs::expiry, retry_queue::RetryQueue};
+
+/// The longest sleep. It is short because cluster time can jump forward.
+const SLEEP_MAX: Duration = Duration::from_millis(250);
+
+/// How long an idle manager sleeps.
+pub(super) struct IdleWait {
+    /// A newly written row that is due before this time ends the sleep early.
+    pub(super) until: UnixMillis,
+    pub(super) timeout: Duration,
+}
+
+/// Returns how long to sleep. Due rows do not wake the manager while the expiry job cannot run,
+/// either because it is held or because the whole job is in the retry queue.
+pub(super) fn idle_wait(
+    due: &DueCursor,
+    retry_queue: &RetryQueue,
+    held: bool,
+    view: &View<'_>,
+    now: UnixMillis,
+) -> Result<IdleWait, ReadError> {
+    if !expiry::JOB.can_run(held, retry_queue) {
+        return Ok(IdleWait {
+            until: UnixMillis::new(0),
+            timeout: SLEEP_MAX,
+        });
+    }
+    Ok(sleep_until(token::next_due(view, due)?, now))
+}
+
+/// Sleeps until the next row is due, for between 1 ms and `SLEEP_MAX`.
+fn sleep_until(next: Option<UnixMillis>, now: UnixMillis) -> IdleWait {
+    let until = next.unwrap_or(UnixMillis::new(u64::MAX));
+    let remaining = Duration::from_millis(until.get().saturating_sub(now.get()));
+    IdleWait {
+        until,
+        timeout: remaining.clamp(Duration::from_millis(1), SLEEP_MAX),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tenure_core::{
+        barrier::{Barrier, Keyring, TokenHash},
+        state::{Due, DueKind, TimeIndex, Txn},
+        testing::{MemoryStore, TestRandom},
+    };
+
+    use super::*;
+
+    #[test]
+    fn sleep_ends_when_next_row_is_due() {
+        let at = |ms| Some(UnixMillis::new(ms));
+        let now = UnixMillis::new(1_000);
+        let ms = |next| sleep_until(next, now).timeout.as_millis();
+        assert_eq!((ms(at(1_040)), ms(at(1_000)), ms(at(5))), (40, 1, 1));
+        assert_eq!((ms(at(9_000)), ms(None)), (250, 250));
+    }
+
+    /// Newly written rows must not wake it either, or each new lease would trigger a step.
+    #[test]
+    fn due_rows_do_not_wake_manager_while_expiry_cannot_run() {
+        let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
+        let barrier = Barrier::new(&keyring).unwrap();
+        let (mut store, mut txn) = (MemoryStore::default(), Txn::default());
+        let due = Due {
+            at: UnixMillis::new(900),
+            kind: DueKind::Token(TokenHash::from_slice(&[1; 32]).unwrap()),
+        };
+        txn.insert_plain::<TimeIndex>(&due, &()).unwrap();
+        store.commit(txn.into_ops());
+        let view = View::new(&store, &barrier);
+        let cursor = DueCursor::default();
+        let sleeps = |queue: &RetryQueue, held| {
+            let sleep = idle_wait(&cursor, queue, held, &view, UnixMillis::new(1_000)).unwrap();
+            (sleep.until.get(), sleep.timeout)
+        };
+        let mut queue = RetryQueue::default();
+        assert_eq!(sleeps(&queue, false), (900, Duration::from_millis(1)));
+        assert_eq!(sleeps(&queue, true), (0, SLEEP_MAX));
+        // The failing row is unknown, so the whole job is deferred.
+        queue.defer(expiry::JOB.name, None, None);
+        assert_eq!(sleeps(&queue, false), (0, SLEEP_MAX));
+    }
+}

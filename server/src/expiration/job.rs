@@ -1,0 +1,138 @@
+//! The interface between the expiration manager and its jobs.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tenure_core::{state::Txn, token::Context, types::UnixMillis};
+
+use super::{retry_queue::RetryQueue, time_index::TimeIndexCursors};
+use crate::{
+    error::Error,
+    problems::Problems,
+    state::{ExpirationWakeup, State},
+    telemetry::ExpirationMetrics,
+};
+
+/// One kind of cleanup work, done in bounded steps. A job only plans; the manager commits.
+pub(super) trait Job: Send {
+    /// Plans the next step over at most `rows` rows. Returns `None` if the job has no work.
+    ///
+    /// The manager calls this at least four times per second while idle, so finding no work must
+    /// be cheap. The step may be rejected, so move cursors past it only in [`Step::on_commit`].
+    fn plan(
+        &mut self,
+        context: Context<'_>,
+        shared: &Shared,
+        rows: usize,
+    ) -> Result<Option<Step<'_>>, Error>;
+
+    /// Returns the first row of the next step. If a one-row step fails, that row is deferred, and
+    /// `plan` must skip it while it is in the retry queue. With `None`, the whole job is deferred.
+    fn first_row(
+        &self,
+        _context: Context<'_>,
+        _shared: &Shared,
+    ) -> Result<Option<FirstRow>, Error> {
+        Ok(None)
+    }
+
+    /// Called when deferred work becomes eligible again.
+    fn on_retry(&mut self) {}
+
+    /// Returns whether the job currently takes small steps and pauses after each.
+    fn is_paced(&self) -> bool {
+        false
+    }
+}
+
+/// A job's entry in `JOB_ORDER`.
+#[derive(Clone, Copy)]
+pub(super) struct JobKind {
+    /// The job's unique name, which appears in health problems.
+    pub(super) name: &'static str,
+    runs: Runs,
+    /// Creates the job's initial state.
+    pub(super) create: fn() -> Box<dyn Job>,
+}
+
+impl JobKind {
+    pub(super) const fn new<J: Job + Default + 'static>(name: &'static str, runs: Runs) -> Self {
+        Self {
+            name,
+            runs,
+            create: || Box::new(J::default()),
+        }
+    }
+
+    /// Returns whether the job can run: it is neither held nor deferred as a whole.
+    pub(super) fn can_run(self, held: bool, retry_queue: &RetryQueue) -> bool {
+        let runs = match self.runs {
+            Runs::Always => true,
+            Runs::UnlessHeld => !held,
+            Runs::WhileHeld => held,
+        };
+        runs && !retry_queue.contains_job(self.name)
+    }
+}
+
+/// How the hold after a restore affects a job.
+#[derive(Clone, Copy)]
+pub(super) enum Runs {
+    /// The hold has no effect. Revocation cleanup must continue: a revocation is final, and only
+    /// its cleanup revokes credentials in external systems.
+    Always,
+    /// The job deletes by expiry time, and a record may have been renewed since the snapshot.
+    UnlessHeld,
+    /// The job takes over part of a held job's work.
+    WhileHeld,
+}
+
+/// A planned step: a bounded transaction, and the progress to record once it is committed.
+pub(super) struct Step<'job> {
+    pub(super) txn: Txn,
+    pub(super) on_commit: Box<dyn FnOnce(&mut Shared) + Send + 'job>,
+}
+
+impl<'job> Step<'job> {
+    pub(super) fn new(txn: Txn, on_commit: impl FnOnce(&mut Shared) + Send + 'job) -> Self {
+        Self {
+            txn,
+            on_commit: Box::new(on_commit),
+        }
+    }
+}
+
+/// The row that a job's next step starts with.
+pub(super) struct FirstRow {
+    /// The row's storage key.
+    pub(super) key: Bytes,
+    /// When the row was due, if it is in the time index.
+    pub(super) due: Option<UnixMillis>,
+}
+
+impl From<Bytes> for FirstRow {
+    fn from(key: Bytes) -> Self {
+        Self { key, due: None }
+    }
+}
+
+/// The state that the manager and all jobs share.
+pub(super) struct Shared {
+    pub(super) deps: Expiration,
+    /// Failed work that is waiting for its backoff.
+    pub(super) retry_queue: RetryQueue,
+    pub(super) time_index: TimeIndexCursors,
+}
+
+/// The expiration manager's dependencies.
+#[derive(Clone)]
+pub struct Expiration {
+    /// The replicated state to clean up.
+    pub state: State,
+    /// Signals newly applied expiry times and cleanup tasks.
+    pub wakeup: Arc<ExpirationWakeup>,
+    /// Expiration metrics.
+    pub metrics: ExpirationMetrics,
+    /// Where the manager reports health problems.
+    pub problems: Arc<Problems>,
+}

@@ -1,0 +1,95 @@
+//! Deletes the tokens under revoked source paths, and the cubbyholes of removed tokens.
+
+use std::collections::BTreeMap;
+
+use tenure_core::{
+    barrier::NameChain,
+    state::{CleanupQueue, CleanupTask, View, key_of},
+    token::{self, Context, PathCursor, PathProgress},
+};
+
+use crate::{
+    error::Error,
+    expiration::job::{FirstRow, Job, JobKind, Runs, Shared, Step},
+    random::SystemRandom,
+};
+
+pub(super) const JOB: JobKind = JobKind::new::<QueuedTasks>("CleanupQueue", Runs::Always);
+
+#[derive(Default)]
+struct QueuedTasks {
+    path_cursors: BTreeMap<NameChain, PathCursor>,
+    /// The task that was processed last.
+    last: Option<CleanupTask>,
+    /// The revision at which the queue was last found empty. It is not scanned again until apply
+    /// reports a new task, or deferred tasks become eligible.
+    empty_at: Option<u64>,
+}
+
+impl QueuedTasks {
+    /// Returns the next task that is not deferred, wrapping around at the end of the queue.
+    fn next(&self, view: &View<'_>, shared: &Shared) -> Result<Option<CleanupTask>, Error> {
+        let deferred = &shared.retry_queue;
+        let is_deferred =
+            |task: &CleanupTask| deferred.contains_row(|| key_of::<CleanupQueue>(task));
+        let (mut after, mut wrapped) = (self.last.clone(), false);
+        loop {
+            match token::next_cleanup_task(view, after.as_ref())? {
+                Some(task) if is_deferred(&task) => after = Some(task),
+                Some(task) => return Ok(Some(task)),
+                None if wrapped || after.is_none() => return Ok(None),
+                None => (after, wrapped) = (None, true),
+            }
+        }
+    }
+
+    fn record_path(&mut self, path: NameChain, progress: PathProgress) {
+        match progress {
+            PathProgress::More(cursor) => self.path_cursors.insert(path.clone(), cursor),
+            PathProgress::Done => self.path_cursors.remove(&path),
+        };
+        self.last = Some(CleanupTask::Path(path));
+    }
+}
+
+impl Job for QueuedTasks {
+    fn plan(
+        &mut self,
+        context: Context<'_>,
+        shared: &Shared,
+        rows: usize,
+    ) -> Result<Option<Step<'_>>, Error> {
+        let last_queued = shared.deps.wakeup.last_cleanup_revision();
+        if self.empty_at.is_some_and(|at| last_queued <= at) {
+            return Ok(None);
+        }
+        Ok(match self.next(context.view, shared)? {
+            None => {
+                self.empty_at = Some(context.view.revision());
+                None
+            }
+            Some(CleanupTask::Path(path)) => {
+                let cursor = self.path_cursors.get(&path).cloned().unwrap_or_default();
+                let plan = token::clean_up_path(context, &path, cursor, rows, &mut SystemRandom)?;
+                Some(Step::new(plan.txn, move |_| {
+                    self.record_path(path, plan.response);
+                }))
+            }
+            Some(CleanupTask::Cubbyhole(token)) => {
+                let plan = token::clean_up_cubbyhole(context, &token, rows)?;
+                Some(Step::new(plan.txn, move |_| {
+                    self.last = Some(CleanupTask::Cubbyhole(token));
+                }))
+            }
+        })
+    }
+
+    fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
+        let task = self.next(context.view, shared)?;
+        Ok(task.map(|task| key_of::<CleanupQueue>(&task).into()))
+    }
+
+    fn on_retry(&mut self) {
+        self.empty_at = None;
+    }
+}

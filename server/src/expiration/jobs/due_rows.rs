@@ -1,0 +1,59 @@
+//! Reads the due rows of the time index, for the two jobs that delete by expiry time.
+
+use std::time::Duration;
+
+use tenure_core::{
+    state::{Due, DueCursor, TimeIndex, key_of},
+    token::{self, Context},
+};
+
+use crate::{
+    error::Error,
+    expiration::job::{FirstRow, Shared},
+};
+
+/// The due rows after a cursor.
+pub(super) struct DueRows {
+    pub(super) all: Vec<Due>,
+    /// The rows that are not deferred.
+    pub(super) eligible: Vec<Due>,
+}
+
+/// Returns at most `rows` due rows after `cursor`.
+pub(super) fn read(
+    context: Context<'_>,
+    shared: &Shared,
+    cursor: &DueCursor,
+    rows: usize,
+) -> Result<DueRows, Error> {
+    let all = token::due(context.view, cursor, context.now, rows)?;
+    let is_deferred = |row: &Due| shared.retry_queue.contains_row(|| key_of::<TimeIndex>(row));
+    let eligible = all
+        .iter()
+        .filter(|row| !is_deferred(row))
+        .cloned()
+        .collect();
+    Ok(DueRows { all, eligible })
+}
+
+/// Returns the first due row after `cursor`, unless it is deferred.
+pub(super) fn first(
+    context: Context<'_>,
+    shared: &Shared,
+    cursor: &DueCursor,
+) -> Result<Option<FirstRow>, Error> {
+    let due = read(context, shared, cursor, 1)?;
+    Ok(due.eligible.first().map(|row| FirstRow {
+        key: key_of::<TimeIndex>(row),
+        due: Some(row.at),
+    }))
+}
+
+/// Records how long after its expiry time each row was deleted.
+pub(super) fn record_lag<'a>(shared: &Shared, rows: impl IntoIterator<Item = &'a Due>) {
+    let now = shared.deps.state.node.cluster_time_ms();
+    for row in rows {
+        let late = Duration::from_millis(now.saturating_sub(row.at.get()));
+        shared.deps.metrics.record_deletion(&row.kind, late);
+    }
+}

@@ -1,0 +1,57 @@
+//! Deletes expired tokens, leases and idempotency records.
+
+use tenure_core::token::{self, Context};
+
+use super::due_rows;
+use crate::{
+    error::Error,
+    expiration::job::{FirstRow, Job, JobKind, Runs, Shared, Step},
+    pace,
+    random::SystemRandom,
+};
+
+pub(in crate::expiration) const JOB: JobKind = JobKind::new::<Expiry>("Expiry", Runs::UnlessHeld);
+
+#[derive(Default)]
+struct Expiry {
+    /// Set when the head of the time index is mostly external credentials, whose revocation waits
+    /// for an external system anyway.
+    is_paced: bool,
+}
+
+impl Job for Expiry {
+    fn plan(
+        &mut self,
+        context: Context<'_>,
+        shared: &Shared,
+        rows: usize,
+    ) -> Result<Option<Step<'_>>, Error> {
+        let due = due_rows::read(context, shared, &shared.time_index.due, rows)?;
+        let Some(first) = due.all.first().map(|first| first.at) else {
+            return Ok(None);
+        };
+        let plan = token::expire(context, &due.eligible, &mut SystemRandom)?;
+        let revocations = context.revocations.tombstones_len() + context.revocations.prefixes_len();
+        self.is_paced = plan.response.credentials > rows / 2
+            && revocations == 0
+            && pace::can_pause(first, context.now);
+        tracing::debug!(
+            leases = plan.response.leases,
+            tokens = plan.response.tokens,
+            late_ms = context.now.get().saturating_sub(first.get()),
+            "deleting expired records"
+        );
+        Ok(Some(Step::new(plan.txn, move |shared| {
+            due_rows::record_lag(shared, &due.all);
+            shared.time_index.record_expired(&due.all);
+        })))
+    }
+
+    fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
+        due_rows::first(context, shared, &shared.time_index.due)
+    }
+
+    fn is_paced(&self) -> bool {
+        self.is_paced
+    }
+}

@@ -1,0 +1,65 @@
+//! Deletes the orphan markers of revoked tokens whose children were kept.
+
+use tenure_core::{
+    barrier::TokenHash,
+    state::{OrphanMarkers, key_of},
+    token::{self, Context, Revocations},
+};
+
+use crate::{
+    error::Error,
+    expiration::{
+        job::{FirstRow, Job, JobKind, Runs, Shared, Step},
+        retry_queue::RetryQueue,
+    },
+};
+
+pub(super) const JOB: JobKind = JobKind::new::<MarkerSweep>("MarkerSweep", Runs::Always);
+
+/// The number of orphan markers to check before giving up for this step. A marker stays as long as
+/// a child token is valid, which may be forever.
+const MARKERS_PER_STEP: usize = 8;
+
+#[derive(Default)]
+struct MarkerSweep {
+    /// The marker that was checked last.
+    last: Option<TokenHash>,
+}
+
+impl MarkerSweep {
+    /// Returns the next marker that is not deferred.
+    fn next(&self, set: &Revocations, deferred: &RetryQueue) -> Option<TokenHash> {
+        let mut last = self.last;
+        let mut all = (0..set.markers_len()).map_while(|_| {
+            last = set.next_marker(last.as_ref()).copied();
+            last
+        });
+        all.find(|marker| !deferred.contains_row(|| key_of::<OrphanMarkers>(marker)))
+    }
+}
+
+impl Job for MarkerSweep {
+    fn plan(
+        &mut self,
+        context: Context<'_>,
+        shared: &Shared,
+        rows: usize,
+    ) -> Result<Option<Step<'_>>, Error> {
+        for _ in 0..MARKERS_PER_STEP {
+            let Some(marker) = self.next(context.revocations, &shared.retry_queue) else {
+                break;
+            };
+            let plan = token::sweep_marker(context, &marker, rows)?;
+            self.last = Some(marker);
+            if plan.response {
+                return Ok(Some(Step::new(plan.txn, |_| {})));
+            }
+        }
+        Ok(None)
+    }
+
+    fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
+        let marker = self.next(context.revocations, &shared.retry_queue);
+        Ok(marker.map(|marker| key_of::<OrphanMarkers>(&marker).into()))
+    }
+}

@@ -1,0 +1,38 @@
+//! The expiration and cleanup jobs. `docs/internals/extending.md` shows how to add one.
+
+mod cleanup_queue;
+mod due_rows;
+mod events;
+mod expired_responses;
+pub(super) mod expiry;
+mod marker_sweep;
+mod old_path_tombstones;
+mod quotas;
+mod revoked_prefixes;
+pub(super) mod revoked_tokens;
+mod trim;
+
+use super::job::JobKind;
+
+/// All jobs, in round-robin order. Expiry gets every other step while there is cleanup to do, so
+/// that neither starves the other.
+pub(super) const JOB_ORDER: &[JobKind] = &[
+    expiry::JOB,
+    revoked_tokens::JOB,
+    expiry::JOB,
+    revoked_prefixes::JOB,
+    expiry::JOB,
+    cleanup_queue::JOB,
+    expiry::JOB,
+    marker_sweep::JOB,
+    expiry::JOB,
+    trim::JOB,
+    expiry::JOB,
+    events::JOB,
+    expiry::JOB,
+    quotas::JOB,
+    // Rarely has work.
+    old_path_tombstones::JOB,
+    // Runs only while the expiry job is held.
+    expired_responses::JOB,
+];

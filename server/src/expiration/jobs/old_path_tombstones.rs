@@ -1,0 +1,44 @@
+//! Queues the deletion of source path tombstones that are past their retention period.
+
+use tenure_core::{
+    barrier::NameChain,
+    token::{self, Context},
+    types::UnixMillis,
+};
+
+use crate::{
+    error::Error,
+    expiration::job::{Job, JobKind, Runs, Shared, Step},
+    limits::REVOKED_PATHS_SCAN_MS,
+};
+
+pub(super) const JOB: JobKind =
+    JobKind::new::<OldPathTombstones>("OldPathTombstones", Runs::UnlessHeld);
+
+#[derive(Default)]
+struct OldPathTombstones {
+    /// The tombstone that was scanned last, while a scan is in progress.
+    last: Option<NameChain>,
+    next_scan: UnixMillis,
+}
+
+impl Job for OldPathTombstones {
+    fn plan(
+        &mut self,
+        context: Context<'_>,
+        _shared: &Shared,
+        rows: usize,
+    ) -> Result<Option<Step<'_>>, Error> {
+        let now = context.now;
+        if now < self.next_scan {
+            return Ok(None);
+        }
+        let plan = token::queue_old_path_tombstones(context, self.last.as_ref(), rows)?;
+        Ok(Some(Step::new(plan.txn, move |_| {
+            if plan.response.is_none() {
+                self.next_scan = now.saturating_add_ms(REVOKED_PATHS_SCAN_MS);
+            }
+            self.last = plan.response;
+        })))
+    }
+}

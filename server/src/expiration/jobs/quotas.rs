@@ -1,0 +1,37 @@
+//! Counts the records that predate a lease count quota.
+
+use tenure_core::{quota, state::LeaseQuotas, token::Context};
+
+use crate::{
+    error::Error,
+    expiration::job::{Job, JobKind, Runs, Shared, Step},
+    random::SystemRandom,
+};
+
+pub(super) const JOB: JobKind = JobKind::new::<Quotas>("Quotas", Runs::Always);
+
+#[derive(Default)]
+struct Quotas {
+    /// The revision of the lease count quotas at which none needed counting.
+    counted: Option<u64>,
+}
+
+impl Job for Quotas {
+    fn plan(
+        &mut self,
+        context: Context<'_>,
+        _shared: &Shared,
+        rows: usize,
+    ) -> Result<Option<Step<'_>>, Error> {
+        let revision = context.view.mod_revision::<LeaseQuotas>(&())?;
+        if revision.is_none() || revision == self.counted {
+            return Ok(None);
+        }
+        let plan = quota::count_existing(context.view, rows, &mut SystemRandom)?;
+        if !plan.response {
+            self.counted = revision;
+            return Ok(None);
+        }
+        Ok(Some(Step::new(plan.txn, |_| {})))
+    }
+}

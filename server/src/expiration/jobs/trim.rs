@@ -1,0 +1,30 @@
+//! Range-deletes the processed head of the time index.
+
+use tenure_core::token::{self, Context};
+
+use crate::{
+    error::Error,
+    expiration::job::{Job, JobKind, Runs, Shared, Step},
+};
+
+pub(super) const JOB: JobKind = JobKind::new::<Trim>("Trim", Runs::UnlessHeld);
+
+#[derive(Default)]
+struct Trim;
+
+impl Job for Trim {
+    fn plan(
+        &mut self,
+        context: Context<'_>,
+        shared: &Shared,
+        _rows: usize,
+    ) -> Result<Option<Step<'_>>, Error> {
+        let Some(end) = shared.time_index.trim_to() else {
+            return Ok(None);
+        };
+        let txn = token::trim(context.view, &shared.time_index.trimmed, end)?;
+        Ok(Some(Step::new(txn, move |shared| {
+            shared.time_index.record_trimmed(end);
+        })))
+    }
+}

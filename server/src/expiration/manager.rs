@@ -1,0 +1,258 @@
+//! The manager's loop: plans a step of the next job that has work, commits it, and adjusts the
+//! job's batch size to the result.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tenure_core::{
+    quota,
+    state::{Store, View, ViewReadSet},
+};
+use tenure_raft::batch::SubmitError;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    hold::expiration_hold,
+    idle::{IdleWait, idle_wait},
+    job::{Expiration, Job, JobKind, Shared, Step},
+    report::Reporter,
+    retry_queue::RetryQueue,
+    scheduler::Scheduler,
+    time_index::TimeIndexCursors,
+};
+use crate::{
+    error::Error,
+    limits::CLEANUP_STEP_BYTES_MAX,
+    pace,
+    random::SystemRandom,
+    state::{Pinned, Unsealed, transaction},
+};
+
+/// The delay after a failed step.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The timeout for one step.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The reason for rejecting a step whose transaction is too large.
+const TOO_LARGE: &str = "TOO_LARGE";
+
+pub(super) struct Manager {
+    scheduler: Scheduler,
+    jobs: Jobs,
+    shared: Shared,
+    reporter: Reporter,
+}
+
+/// The state of each job, by name.
+#[derive(Default)]
+struct Jobs(BTreeMap<&'static str, Box<dyn Job>>);
+
+impl Jobs {
+    fn get(&mut self, kind: JobKind) -> &mut dyn Job {
+        self.0.entry(kind.name).or_insert_with(kind.create).as_mut()
+    }
+}
+
+/// The result of one step.
+enum StepOutcome {
+    /// A step of this job was committed.
+    Progress(JobKind),
+    /// The step was rejected for this reason. A smaller step or another job runs next.
+    Rejected(&'static str),
+    /// No job has work.
+    Idle(IdleWait),
+}
+
+/// The result of planning and committing a job's step.
+enum Attempt {
+    NoWork,
+    /// The transaction had this size.
+    Committed {
+        bytes: usize,
+    },
+    /// The step was rejected for a reason that is not the fault of any one row.
+    Rejected(&'static str),
+    /// The step could not be planned or stored, possibly because of one of its rows.
+    Failed(&'static str),
+}
+
+impl Manager {
+    pub(super) fn new(deps: Expiration) -> Self {
+        Self {
+            scheduler: Scheduler::default(),
+            jobs: Jobs::default(),
+            reporter: Reporter::new(&deps),
+            shared: Shared {
+                deps,
+                retry_queue: RetryQueue::default(),
+                time_index: TimeIndexCursors::default(),
+            },
+        }
+    }
+
+    /// Runs steps until the future is dropped.
+    pub(super) async fn run(mut self) {
+        loop {
+            let started = Instant::now();
+            match self.step().await {
+                Ok(StepOutcome::Progress(kind)) => {
+                    self.reporter.record_progress();
+                    if self.jobs.get(kind).is_paced() {
+                        pace::pause(started.elapsed()).await;
+                    }
+                }
+                Ok(StepOutcome::Rejected(reason)) => self.reporter.report_if_stuck(reason),
+                Ok(StepOutcome::Idle(idle)) => {
+                    self.reporter.record_progress();
+                    if self.shared.retry_queue.reset_if_empty() {
+                        self.reporter.clear_deferred();
+                    }
+                    self.shared.deps.wakeup.wait(idle.until, idle.timeout).await;
+                }
+                Err(error) => {
+                    tracing::debug!(reason = error.reason, "cleanup step failed; retrying");
+                    self.reporter.report_if_stuck(error.reason);
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// Runs one bounded step of the next job that has work, or returns how long to sleep.
+    async fn step(&mut self) -> Result<StepOutcome, Error> {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        self.retry_deferred();
+        let pinned = self.pin(deadline).await?;
+        let held = expiration_hold(&pinned.state)?.is_some();
+        self.reporter.report_hold(held);
+        // Fetch the keys after pinning, so that they can decrypt everything in the pinned state.
+        let keys = self.shared.deps.state.keys.get();
+        let keys = keys.ok_or_else(Error::sealed)?;
+        for kind in self.scheduler.order() {
+            if !kind.can_run(held, &self.shared.retry_queue) {
+                continue;
+            }
+            let is_paced = self.jobs.get(kind).is_paced();
+            let rows = self.scheduler.rows_max(kind, is_paced);
+            match self.attempt(kind, rows, &keys, &pinned, deadline).await? {
+                Attempt::NoWork => {}
+                Attempt::Committed { bytes } => {
+                    if bytes <= CLEANUP_STEP_BYTES_MAX / 2 {
+                        self.scheduler.grow(kind, rows);
+                    }
+                    return Ok(StepOutcome::Progress(kind));
+                }
+                Attempt::Rejected(reason) => {
+                    self.scheduler.shrink(kind, rows);
+                    return Ok(StepOutcome::Rejected(reason));
+                }
+                // A bad record must block neither the other jobs nor the rest of this one.
+                Attempt::Failed(reason) => {
+                    if !self.scheduler.shrink(kind, rows) {
+                        self.defer(kind, reason, &keys, &pinned);
+                    }
+                    return Ok(StepOutcome::Rejected(reason));
+                }
+            }
+        }
+        let view = View::new(&pinned.state, &keys.barrier);
+        let (due, retry_queue) = (&self.shared.time_index.due, &self.shared.retry_queue);
+        let idle = idle_wait(due, retry_queue, held, &view, pinned.now)?;
+        Ok(StepOutcome::Idle(idle))
+    }
+
+    /// Pins the state, and rewinds the cursors to the earliest newly written expiry time.
+    async fn pin(&mut self, deadline: Instant) -> Result<Pinned, Error> {
+        let deps = &self.shared.deps;
+        // Take the wakeup before pinning the state, and rewind the cursors even if this step fails.
+        let wakeup = deps.wakeup.take();
+        if let Some((earliest, _)) = wakeup {
+            self.shared.time_index.rewind(earliest);
+        }
+        let pinned = deps.state.pin(false, deadline).await?;
+        deps.wakeup.confirm_pinned(wakeup, pinned.state.revision());
+        Ok(pinned)
+    }
+
+    /// Plans and commits a step that covers at most `rows` rows. A job that has work uses its turn,
+    /// whatever the result.
+    async fn attempt(
+        &mut self,
+        kind: JobKind,
+        rows: usize,
+        keys: &Unsealed,
+        pinned: &Pinned,
+        deadline: Instant,
+    ) -> Result<Attempt, Error> {
+        let planned = plan(self.jobs.get(kind), &self.shared, rows, keys, pinned);
+        let Some(planned) = planned.transpose() else {
+            return Ok(Attempt::NoWork);
+        };
+        self.scheduler.advance_past(kind);
+        let (reads, Step { txn, on_commit }) = match planned {
+            Ok(planned) => planned,
+            Err(error) => return Ok(Attempt::Failed(error.reason)),
+        };
+        let mut bytes = 0;
+        if !txn.is_empty() {
+            let txn = transaction(reads, txn, &keys.barrier)?;
+            bytes = txn.size_bytes();
+            if bytes > CLEANUP_STEP_BYTES_MAX && rows > 1 {
+                return Ok(Attempt::Rejected(TOO_LARGE));
+            }
+            match self.shared.deps.state.node.submit(txn, deadline).await {
+                Ok(_) => {}
+                // The next step sees the conflicting write. A smaller step is less likely to
+                // conflict.
+                Err(SubmitError::Conflict) => return Ok(Attempt::Rejected("CONFLICT")),
+                Err(SubmitError::TooLarge { .. }) => return Ok(Attempt::Failed(TOO_LARGE)),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        on_commit(&mut self.shared);
+        Ok(Attempt::Committed { bytes })
+    }
+
+    /// Moves the row of a failed one-row step to the retry queue.
+    fn defer(&mut self, kind: JobKind, reason: &'static str, keys: &Unsealed, pinned: &Pinned) {
+        let view = View::new(&pinned.state, &keys.barrier);
+        let ttl = self.shared.deps.state.ttl.load();
+        let context = pinned.context(&view, keys, &ttl, &(), None);
+        let (row, due) = match self.jobs.get(kind).first_row(context, &self.shared) {
+            Ok(Some(row)) => (Some(row.key), row.due),
+            Ok(None) | Err(_) => (None, None),
+        };
+        self.shared.retry_queue.defer(kind.name, row, due);
+        let count = self.shared.retry_queue.len();
+        self.reporter.report_deferred(count, reason, kind.name);
+    }
+
+    /// Makes deferred work eligible again if its backoff has elapsed.
+    fn retry_deferred(&mut self) {
+        let Some(due_from) = self.shared.retry_queue.release_if_due() else {
+            return;
+        };
+        self.jobs.0.values_mut().for_each(|job| job.on_retry());
+        if let Some(due_from) = due_from {
+            self.shared.time_index.rewind(due_from);
+        }
+    }
+}
+
+/// Plans a job's step on the pinned state, with its effect on the lease count quotas. Returns the
+/// step and the reads that it depends on, or `None` if the job has no work.
+fn plan<'job>(
+    job: &'job mut dyn Job,
+    shared: &Shared,
+    rows: usize,
+    keys: &Unsealed,
+    pinned: &Pinned,
+) -> Result<Option<(ViewReadSet, Step<'job>)>, Error> {
+    let view = View::new(&pinned.state, &keys.barrier);
+    let ttl = shared.deps.state.ttl.load();
+    let context = pinned.context(&view, keys, &ttl, &(), None);
+    let Some(mut step) = job.plan(context, shared, rows)? else {
+        return Ok(None);
+    };
+    quota::apply_tally(&view, &mut step.txn, &mut SystemRandom)?;
+    Ok(Some((view.into_reads(), step)))
+}

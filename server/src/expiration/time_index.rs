@@ -1,0 +1,107 @@
+//! Positions in the time index, which lists tokens, leases and idempotency records by expiry time.
+
+use tenure_core::{
+    state::{Due, DueCursor},
+    types::UnixMillis,
+};
+
+/// After this many individual row deletions, a range deletion covers them in the time index.
+const TRIM_AFTER_ROWS: usize = 4_096;
+
+/// The cursors of the jobs that work on the time index.
+#[derive(Default)]
+pub(super) struct TimeIndexCursors {
+    /// Positioned after the last processed row.
+    pub(super) due: DueCursor,
+    /// Positioned after the last row scanned for idempotency records. It is separate from `due`,
+    /// because the held rows still have to be processed.
+    pub(super) responses: DueCursor,
+    /// Where the last trim ended. The next two fields count the rows deleted since, and hold their
+    /// latest expiry time.
+    pub(super) trimmed: DueCursor,
+    deleted: usize,
+    deleted_to: Option<UnixMillis>,
+}
+
+impl TimeIndexCursors {
+    /// Moves the read cursors back, if necessary, to before all rows that expire at `at`.
+    pub(super) fn rewind(&mut self, at: UnixMillis) {
+        self.due.rewind(at);
+        self.responses.rewind(at);
+    }
+
+    /// Records that these due rows were processed.
+    pub(super) fn record_expired(&mut self, rows: &[Due]) {
+        if let Some(last) = rows.last() {
+            self.due = DueCursor::after(last);
+            self.deleted_to = self.deleted_to.max(Some(last.at));
+        }
+        self.deleted += rows.len();
+    }
+
+    /// Records that these due rows were scanned for idempotency records.
+    pub(super) fn record_responses_scanned(&mut self, rows: &[Due]) {
+        if let Some(last) = rows.last() {
+            self.responses = DueCursor::after(last);
+        }
+    }
+
+    /// Returns the time up to which the index should be trimmed, if a trim is due.
+    pub(super) fn trim_to(&self) -> Option<UnixMillis> {
+        self.deleted_to.filter(|_| self.deleted >= TRIM_AFTER_ROWS)
+    }
+
+    /// Records that the index was trimmed up to `end`.
+    pub(super) fn record_trimmed(&mut self, end: UnixMillis) {
+        self.trimmed = DueCursor::at(end);
+        self.deleted = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_core::{barrier::TokenHash, state::DueKind};
+
+    use super::*;
+
+    fn due(at: u64) -> Due {
+        Due {
+            at: UnixMillis::new(at),
+            kind: DueKind::Token(TokenHash::from_slice(&[1; 32]).unwrap()),
+        }
+    }
+
+    #[test]
+    fn response_scan_does_not_advance_expiry_cursor() {
+        let mut cursors = TimeIndexCursors::default();
+        cursors.record_responses_scanned(&[due(50)]);
+        assert_eq!(cursors.responses, DueCursor::after(&due(50)));
+        assert_eq!(cursors.due, DueCursor::default());
+    }
+
+    #[test]
+    fn cursor_advances_and_rewinds_for_earlier_rows() {
+        let mut cursors = TimeIndexCursors::default();
+        cursors.record_expired(&[due(50)]);
+        assert_eq!(cursors.due, DueCursor::after(&due(50)));
+        cursors.rewind(UnixMillis::new(60));
+        assert_eq!(cursors.due, DueCursor::after(&due(50)));
+        cursors.rewind(UnixMillis::new(50));
+        assert_eq!(cursors.due, DueCursor::at(UnixMillis::new(50)));
+    }
+
+    #[test]
+    fn time_index_is_trimmed_after_enough_deletions() {
+        let mut cursors = TimeIndexCursors::default();
+        assert_eq!(cursors.trim_to(), None);
+        cursors.record_expired(&vec![due(50); TRIM_AFTER_ROWS - 1]);
+        assert_eq!(cursors.trim_to(), None);
+        // An earlier row does not move the trim point back.
+        cursors.record_expired(&[due(40)]);
+        let end = cursors.trim_to().unwrap();
+        assert_eq!(end, UnixMillis::new(50));
+        cursors.record_trimmed(end);
+        assert_eq!(cursors.trim_to(), None);
+        assert_eq!(cursors.trimmed, DueCursor::at(end));
+    }
+}
