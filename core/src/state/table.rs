@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 /// The first byte of every application-layer key.
 pub const TAG: u8 = 0x02;
 
-/// The schema of a table. Each implementation is an empty type in its own file.
+/// The schema of a table. Each implementation is an empty type.
 pub trait Table {
     /// The second byte of the table's keys. Never reused, even after a table is removed.
     const ID: u8;

@@ -1,49 +1,103 @@
-//! Table `token_tombstone`: revokes a token and all its descendants.
-//!
-//! - Key: the token's hash.
-//! - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
-//!   the records created at or before it.
-//! - Lifetime: until a full scan finds nothing left under the token. The keys and revisions of
-//!   pending tombstones are also held in memory; see [`crate::token::Revocations`].
+//! The tables that record revocations. In each, the key is a hash and the value is the time at
+//! which the row was written.
 
 use prost::Message;
 use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
-use crate::{barrier::TokenHash, types::UnixMillis};
+use crate::{
+    barrier::{NameChain, TokenHash},
+    types::UnixMillis,
+};
 
-/// The table of token tombstones.
-pub enum Tombstones {}
+/// Defines a table whose values are stored as the proto message `$message`.
+macro_rules! tombstone_table {
+    (
+        $(#[$doc:meta])*
+        $table:ident { id: $id:literal, name: $name:literal, key: $key:ident, message: $message:ident }
+    ) => {
+        $(#[$doc])*
+        pub enum $table {}
 
-impl Table for Tombstones {
-    const ID: u8 = 19;
-    const NAME: &'static str = "token_tombstone";
-    const SEALED: bool = true;
-    type Key = TokenHash;
-    /// When the tombstone was written.
-    type Value = UnixMillis;
+        impl Table for $table {
+            const ID: u8 = $id;
+            const NAME: &'static str = $name;
+            const SEALED: bool = true;
+            type Key = $key;
+            /// When the row was written.
+            type Value = UnixMillis;
 
-    fn write_key(key: &TokenHash, out: &mut Vec<u8>) {
-        out.extend_from_slice(key.as_bytes());
-    }
+            fn write_key(key: &$key, out: &mut Vec<u8>) {
+                out.extend_from_slice(key.as_bytes());
+            }
 
-    fn read_key(bytes: &[u8]) -> Option<TokenHash> {
-        TokenHash::from_slice(bytes)
-    }
+            fn read_key(bytes: &[u8]) -> Option<$key> {
+                $key::from_slice(bytes)
+            }
 
-    fn encode(value: &UnixMillis) -> Zeroizing<Vec<u8>> {
-        let plain = proto::Tombstone {
-            format: FORMAT,
-            created_ms: value.get(),
-        };
-        Zeroizing::new(plain.encode_to_vec())
-    }
+            fn encode(value: &UnixMillis) -> Zeroizing<Vec<u8>> {
+                let plain = proto::$message {
+                    format: FORMAT,
+                    created_ms: value.get(),
+                };
+                Zeroizing::new(plain.encode_to_vec())
+            }
 
-    fn decode(bytes: &[u8]) -> Option<UnixMillis> {
-        let plain = proto::Tombstone::decode(bytes)
-            .ok()
-            .filter(|p| known_format(p.format))?;
-        Some(UnixMillis::new(plain.created_ms))
-    }
+            fn decode(bytes: &[u8]) -> Option<UnixMillis> {
+                let plain = proto::$message::decode(bytes)
+                    .ok()
+                    .filter(|p| known_format(p.format))?;
+                Some(UnixMillis::new(plain.created_ms))
+            }
+        }
+    };
+}
+
+tombstone_table! {
+    /// Table `token_tombstone`: revokes a token and all its descendants.
+    ///
+    /// - Key: the token's hash.
+    /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
+    ///   the records created at or before it.
+    /// - Lifetime: until a full scan finds nothing left under the token. The keys and revisions of
+    ///   pending tombstones are also held in memory; see [`crate::token::Revocations`].
+    Tombstones { id: 19, name: "token_tombstone", key: TokenHash, message: Tombstone }
+}
+
+tombstone_table! {
+    /// Table `orphan_marker`: records that a token was revoked while its children stay valid as
+    /// orphans.
+    ///
+    /// - Key: the token's hash.
+    /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: descendants
+    ///   created at or before it no longer depend on the token or its ancestors.
+    /// - Lifetime: as long as the token has children. Like tombstones, all markers are also held in
+    ///   memory.
+    OrphanMarkers { id: 20, name: "orphan_marker", key: TokenHash, message: OrphanMarker }
+}
+
+tombstone_table! {
+    /// Table `lease_prefix_tombstone`: revokes all leases under a prefix.
+    ///
+    /// - Key: the hashes of the prefix's segments, which is the key prefix of those leases.
+    /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
+    ///   the leases created at or before it.
+    /// - Lifetime: until a full scan finds no revoked lease. Like token tombstones, all of these are
+    ///   also held in memory.
+    PrefixTombstones { id: 25, name: "lease_prefix_tombstone", key: NameChain, message: Tombstone }
+}
+
+tombstone_table! {
+    /// Table `token_path_tombstone`: revokes the tokens issued under a source path.
+    ///
+    /// - Key: the hashes of the path's segments.
+    /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
+    ///   the tokens created at or before it.
+    /// - Lifetime: until no revoked token remains, and at least the max TTL of a batch token, because
+    ///   those are not stored.
+    ///
+    /// The row with the empty key is not a tombstone. It is rewritten with every tombstone, and each
+    /// node holds its revision in memory: no path tombstone can affect a newer token.
+    TokenPathTombstones { id: 51, name: "token_path_tombstone", key: NameChain, message: Tombstone }
 }
