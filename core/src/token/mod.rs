@@ -6,6 +6,9 @@
 //! issued. A batch token carries its own record, and is valid until it expires or its parent
 //! terminates. [`identify`] checks this on every use.
 
+mod access;
+mod action;
+mod administer;
 mod authorize;
 mod batch;
 mod cleanup;
@@ -31,12 +34,13 @@ mod tree;
 mod ttl;
 mod tuning;
 
-pub(crate) use authorize::is_allowed;
-pub use authorize::{
-    Action, Administer, Create, CreatePath, ListTokens, Lookup, Permit, QuorumStep, Renew,
-    RequiredAccess, Revoke, RevokeOrphan, ShareKind, TokenTarget, allowed, authorize,
-    authorize_with, may_be_allowed,
+pub use access::{Action, RequiredAccess};
+pub use action::{
+    Create, CreatePath, ListTokens, Lookup, Renew, Revoke, RevokeOrphan, TokenTarget,
 };
+pub use administer::{Administer, QuorumStep, ShareKind};
+pub(crate) use authorize::is_allowed;
+pub use authorize::{Permit, allowed, authorize, authorize_with, may_be_allowed};
 pub(crate) use batch::{is_valid as batch_lives, to_owner as batch_owner_of};
 pub use cleanup::{TreeCursor, TreeProgress, clean_up, clean_up_some, sweep_marker};
 pub use cleanup_queue::{clean_up_cubbyhole, next_cleanup_task};
