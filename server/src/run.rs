@@ -3,7 +3,10 @@
 
 mod client_listener;
 mod dev;
+mod error;
+mod listen;
 mod reload;
+mod settings;
 mod signals;
 
 use std::{
@@ -13,35 +16,30 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use tenure_core::{
-    token::{TtlConfig, TtlConfigError},
-    types::{Ttl, TtlError},
-};
 use tenure_edge::{
-    config::{ConfigError, Environment},
-    listen::{
-        BodyBudget, BoxedService, ClientListener, Edge, HealthListener, ListenError, Methods,
-        OperatorMatcher, serve_health,
-    },
+    config::Environment,
     process,
     signals::Signals,
-    telemetry::{LogHandle, Metrics, MetricsListener, install_logs, serve_metrics},
+    telemetry::{LogHandle, Metrics, install_logs},
 };
-use tenure_proto::v1;
-use tenure_raft::{
-    clock::SystemClock,
-    node::{Node, NodeConfig, StartError},
-    options::Timing,
-    tls::PeerTlsOptions,
-};
-use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tenure_raft::node::Node;
+use tokio::{task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-pub use self::dev::{Dev, DevReady};
-use self::{client_listener::RunningListener, reload::Reloader, signals::until_stopped};
+use self::{
+    client_listener::RunningListener,
+    listen::listen,
+    reload::Reloader,
+    settings::{cap_connections, node_config, ttl_config},
+    signals::until_stopped,
+};
+pub use self::{
+    dev::{Dev, DevReady},
+    error::RunError,
+};
 use crate::{
-    api::{ApiRouter, ForwardReceiver, Services, grpc, http},
+    api::{ForwardReceiver, Services, http},
     audit::Audit,
     backup::SnapshotSaver,
     config::{Config, TemporaryData},
@@ -50,10 +48,7 @@ use crate::{
         orphans, passwords,
     },
     expiration::{self, Expiration},
-    ha::{
-        health::{DiskProbe, HealthService, HealthState},
-        leadership, monitor_node, versions,
-    },
+    ha::{leadership, versions},
     instance::Instance,
     limits, periodic,
     pipeline::{ExternalWork, Pipeline},
@@ -67,43 +62,6 @@ use crate::{
 /// The timeout for the leadership transfer on shutdown.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration =
     Duration::from_millis(limits::LEADERSHIP_TRANSFER_MS_MAX);
-
-/// The reason the server failed to start, or stopped.
-#[derive(Debug, thiserror::Error)]
-pub enum RunError {
-    /// The configuration is invalid.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// `default_lease_ttl` or `max_lease_ttl` is invalid.
-    #[error("default_lease_ttl, max_lease_ttl: {0}")]
-    Ttl(String),
-    /// The `seal` stanza does not match the cluster's seal.
-    #[error("seal: {0}")]
-    Seal(String),
-    /// The store failed to start.
-    #[error(transparent)]
-    Store(#[from] StartError),
-    /// A listener failed to start.
-    #[error(transparent)]
-    Listen(#[from] ListenError),
-    /// An operating system call failed.
-    #[error("failed to {what}: {source}")]
-    Io {
-        /// The failed action, as a verb phrase.
-        what: &'static str,
-        /// The underlying error.
-        source: std::io::Error,
-    },
-    /// A defect in this build, such as an invalid embedded descriptor set.
-    #[error("{0}")]
-    Build(String),
-    /// Dev mode could not be set up.
-    #[error("dev mode: {0}")]
-    Dev(String),
-    /// The store stopped unexpectedly.
-    #[error("the replicated store has stopped; see the log")]
-    Stopped,
-}
 
 /// Runs a server with these configuration files or directories until SIGTERM or SIGINT.
 ///
@@ -148,59 +106,6 @@ fn with_runtime(
     result
 }
 
-struct NodeDiskProbe(Node);
-
-impl DiskProbe for NodeDiskProbe {
-    fn probe(&self) -> Result<(), String> {
-        self.0.probe_disk().map_err(|error| error.to_string())
-    }
-}
-
-fn ttl_config(config: &Config) -> Result<TtlConfig, RunError> {
-    let ttl = |duration: Duration| Ttl::from_seconds(duration.as_secs());
-    let build = || -> Result<TtlConfig, TtlErrors> {
-        Ok(TtlConfig::new(
-            ttl(config.default_lease_ttl)?,
-            ttl(config.max_lease_ttl)?,
-        )?)
-    };
-    build().map_err(|error| RunError::Ttl(error.to_string()))
-}
-
-#[derive(Debug, thiserror::Error)]
-enum TtlErrors {
-    #[error(transparent)]
-    Ttl(#[from] TtlError),
-    #[error(transparent)]
-    Config(#[from] TtlConfigError),
-}
-
-fn node_config(config: &Config) -> NodeConfig {
-    let timing = &config.storage.timing;
-    NodeConfig {
-        data_dir: config.storage.path.clone(),
-        name: config.storage.node_id.as_str().to_owned(),
-        peer_listen: config.cluster_listen,
-        peer_address: config.cluster_addr.to_string(),
-        api_address: config.api_addr.to_string(),
-        seeds: config
-            .storage
-            .retry_join
-            .iter()
-            .map(|target| target.peer_addr.to_string())
-            .collect(),
-        timing: Timing {
-            heartbeat_ms: timing.heartbeat_ms,
-            election_min_ms: timing.election_min_ms,
-            election_max_ms: timing.election_max_ms,
-        },
-        snapshot_log_bytes: config.storage.snapshot_threshold_bytes,
-        entries_kept: config.storage.trailing_logs,
-        clock: Arc::new(SystemClock),
-        tls: PeerTlsOptions::default(),
-    }
-}
-
 async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
     let logs = install_logs(config.log, &metrics).map_err(|source| RunError::Io {
@@ -219,32 +124,6 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
     }
     logs.flush();
     result
-}
-
-/// Lowers the listeners' connection limits if together they exceed the process's open file limit.
-fn cap_connections(config: &mut Config) {
-    let allowed = process::connections_allowed(limits::RESERVED_FILE_DESCRIPTORS);
-    let limits = config
-        .listeners
-        .iter_mut()
-        .map(|listener| &mut listener.edge.limits);
-    let configured: Vec<_> = limits.map(|limits| &mut limits.connections_max).collect();
-    let sum = configured
-        .iter()
-        .fold(0_usize, |sum, max| sum.saturating_add(**max));
-    if sum <= allowed {
-        return;
-    }
-    tracing::warn!(
-        wanted = sum,
-        allowed,
-        "open file limit is too low for max_connections, so fewer connections will be \
-         accepted; raise LimitNOFILE or ulimit -n"
-    );
-    let per_listener = (allowed / configured.len().max(1)).max(1);
-    for max in configured {
-        *max = per_listener.min(*max);
-    }
 }
 
 async fn run_logged(
@@ -429,86 +308,4 @@ async fn run_logged(
     keys.close();
     node.shutdown().await;
     result
-}
-
-/// Binds the listeners and serves them until `stop` is cancelled.
-async fn listen(
-    config: &Config,
-    services: &Arc<Services>,
-    node: &Node,
-    metrics: &Arc<Metrics>,
-    stop: &CancellationToken,
-    tasks: &mut JoinSet<()>,
-) -> Result<Vec<RunningListener>, RunError> {
-    let build = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
-    let mut methods = Methods::default();
-    for set in [
-        v1::FILE_DESCRIPTOR_SET,
-        tonic_health::pb::FILE_DESCRIPTOR_SET,
-        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
-        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
-    ] {
-        methods
-            .add_descriptors(set)
-            .map_err(|error| build(&error))?;
-    }
-    methods.add_patterns(http::patterns(), http::pattern_of);
-    let edge = Edge {
-        metrics: Arc::clone(metrics),
-        methods: Arc::new(methods),
-        bodies: BodyBudget::default(),
-        operators: OperatorMatcher::new({
-            let pipeline = Arc::clone(&services.pipeline);
-            move |headers, extensions| pipeline.has_root_token(headers, extensions)
-        }),
-        http_error: http::error_response,
-    };
-    let (state, watched) = watch::channel(HealthState::default());
-    let health = HealthService::new(watched, Arc::new(NodeDiskProbe(node.clone())), stop.clone());
-    let health = health.map_err(|source| RunError::Io {
-        what: "start the disk probe",
-        source,
-    })?;
-    let mut listeners = Vec::new();
-    for listener in &config.listeners {
-        let bound = ClientListener::bind(&listener.edge).await?;
-        tracing::info!(address = %bound.address(), "listening for client requests");
-        let extra_services = grpc::reflection().map_err(|error| build(&error))?;
-        let extra_services = extra_services.add_service(health.clone().into_server());
-        let router = ApiRouter::new(
-            Arc::clone(services),
-            extra_services,
-            listener.unauthenticated_access,
-        );
-        let address = listener.edge.address.clone();
-        let served = RunningListener::start(address, bound, router, edge.clone(), stop.clone());
-        listeners.push(served.map_err(|source| RunError::Io {
-            what: "start the client listener",
-            source,
-        })?);
-        if let Some(address) = listener.edge.health_address {
-            let bound = HealthListener::bind(address).await?;
-            tracing::info!(address = %bound.address(), "listening for health checks without TLS");
-            let health = BoxedService::new(Routes::new(health.clone().into_server()));
-            let serving = serve_health(bound, health, edge.clone(), stop.clone());
-            tasks.spawn(async move {
-                serving.await;
-            });
-        }
-    }
-    if let Some(address) = config.telemetry.prometheus_address {
-        let bound = MetricsListener::bind(address)
-            .await
-            .map_err(|source| RunError::Io {
-                what: "bind the metrics listener",
-                source,
-            })?;
-        tasks.spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));
-    }
-    let monitor = monitor_node(Arc::clone(&services.pipeline.instance), state);
-    let stop = stop.clone();
-    tasks.spawn(async move {
-        stop.run_until_cancelled(monitor).await;
-    });
-    Ok(listeners)
 }

@@ -4,13 +4,17 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use super::{RunError, cap_connections, client_listener::RunningListener, ttl_config};
 use tenure_core::token::TtlConfig;
 use tenure_edge::{
     config::{Environment, ListenerTls},
     telemetry::LogHandle,
 };
 
+use super::{
+    RunError,
+    client_listener::RunningListener,
+    settings::{cap_connections, ttl_config},
+};
 use crate::{
     audit::Audit,
     config::{Config, matching_listeners, needs_restart},

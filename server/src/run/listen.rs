@@ -1,0 +1,116 @@
+//! Starts the client, health and metrics listeners.
+
+use std::sync::Arc;
+
+use tenure_edge::{
+    listen::{
+        BodyBudget, BoxedService, ClientListener, Edge, HealthListener, Methods, OperatorMatcher,
+        serve_health,
+    },
+    telemetry::{Metrics, MetricsListener, serve_metrics},
+};
+use tenure_proto::v1;
+use tenure_raft::node::Node;
+use tokio::{sync::watch, task::JoinSet};
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+
+use super::{RunError, client_listener::RunningListener};
+use crate::{
+    api::{ApiRouter, Services, grpc, http},
+    config::Config,
+    ha::{
+        health::{DiskProbe, HealthService, HealthState},
+        monitor_node,
+    },
+};
+
+/// Binds the listeners and serves them until `stop` is cancelled.
+pub(super) async fn listen(
+    config: &Config,
+    services: &Arc<Services>,
+    node: &Node,
+    metrics: &Arc<Metrics>,
+    stop: &CancellationToken,
+    tasks: &mut JoinSet<()>,
+) -> Result<Vec<RunningListener>, RunError> {
+    let build = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
+    let mut methods = Methods::default();
+    for set in [
+        v1::FILE_DESCRIPTOR_SET,
+        tonic_health::pb::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ] {
+        methods
+            .add_descriptors(set)
+            .map_err(|error| build(&error))?;
+    }
+    methods.add_patterns(http::patterns(), http::pattern_of);
+    let edge = Edge {
+        metrics: Arc::clone(metrics),
+        methods: Arc::new(methods),
+        bodies: BodyBudget::default(),
+        operators: OperatorMatcher::new({
+            let pipeline = Arc::clone(&services.pipeline);
+            move |headers, extensions| pipeline.has_root_token(headers, extensions)
+        }),
+        http_error: http::error_response,
+    };
+    let (state, watched) = watch::channel(HealthState::default());
+    let health = HealthService::new(watched, Arc::new(NodeDiskProbe(node.clone())), stop.clone());
+    let health = health.map_err(|source| RunError::Io {
+        what: "start the disk probe",
+        source,
+    })?;
+    let mut listeners = Vec::new();
+    for listener in &config.listeners {
+        let bound = ClientListener::bind(&listener.edge).await?;
+        tracing::info!(address = %bound.address(), "listening for client requests");
+        let extra_services = grpc::reflection().map_err(|error| build(&error))?;
+        let extra_services = extra_services.add_service(health.clone().into_server());
+        let router = ApiRouter::new(
+            Arc::clone(services),
+            extra_services,
+            listener.unauthenticated_access,
+        );
+        let address = listener.edge.address.clone();
+        let served = RunningListener::start(address, bound, router, edge.clone(), stop.clone());
+        listeners.push(served.map_err(|source| RunError::Io {
+            what: "start the client listener",
+            source,
+        })?);
+        if let Some(address) = listener.edge.health_address {
+            let bound = HealthListener::bind(address).await?;
+            tracing::info!(address = %bound.address(), "listening for health checks without TLS");
+            let health = BoxedService::new(Routes::new(health.clone().into_server()));
+            let serving = serve_health(bound, health, edge.clone(), stop.clone());
+            tasks.spawn(async move {
+                serving.await;
+            });
+        }
+    }
+    if let Some(address) = config.telemetry.prometheus_address {
+        let bound = MetricsListener::bind(address)
+            .await
+            .map_err(|source| RunError::Io {
+                what: "bind the metrics listener",
+                source,
+            })?;
+        tasks.spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));
+    }
+    let monitor = monitor_node(Arc::clone(&services.pipeline.instance), state);
+    let stop = stop.clone();
+    tasks.spawn(async move {
+        stop.run_until_cancelled(monitor).await;
+    });
+    Ok(listeners)
+}
+
+struct NodeDiskProbe(Node);
+
+impl DiskProbe for NodeDiskProbe {
+    fn probe(&self) -> Result<(), String> {
+        self.0.probe_disk().map_err(|error| error.to_string())
+    }
+}
