@@ -56,6 +56,7 @@ mod cluster_version;
 pub(crate) mod convert;
 mod key;
 mod lease;
+mod lease_list;
 mod mount;
 mod policy;
 mod quota;
@@ -77,7 +78,7 @@ use tenure_proto::{Rpc, v1};
 
 pub use self::{
     convert::timestamp,
-    lease::direct_child,
+    lease_list::direct_child,
     refused::Refused,
     streams::{event_to_proto, watch_action},
 };
