@@ -6,7 +6,7 @@ use tenure_proto::v1;
 use super::{
     HttpCall,
     body::Input,
-    envelope::Reply,
+    reply::Reply,
     route::{Route, delete, read, write},
 };
 use crate::error::Error;

@@ -14,7 +14,7 @@ use tonic::{Status, body::Body};
 use super::{
     HttpCall, HttpCaller, ReplyFuture,
     body::Input,
-    envelope::Reply,
+    reply::Reply,
     route::{Route, read, write},
     time,
 };

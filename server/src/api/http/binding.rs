@@ -10,7 +10,7 @@ use super::{
     backup,
     body::Input,
     caller::HttpCaller,
-    envelope::Reply,
+    reply::Reply,
     route::{Route, RouteEntry},
     sys,
 };

@@ -10,7 +10,7 @@ use super::{
     HttpCall,
     body::Input,
     cluster_version,
-    envelope::Reply,
+    reply::Reply,
     route::{Route, list, read, write},
     time, unsupported,
 };

@@ -1,53 +1,33 @@
-//! HTTP response bodies: Vault's response envelope, bare JSON, plain text, a file, or nothing.
+//! Vault's response envelope and its JSON form.
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Map, Value, json, value::RawValue};
-use tenure_edge::listen::RequestId;
 use tenure_proto::v1;
-use tonic::{Code, body::Body, metadata::MetadataMap};
 use zeroize::Zeroizing;
 
 use super::{seconds, time};
-use crate::pipeline::{ListWindow, wrap::RenderedResponse};
 
-/// Content types.
-const JSON: &str = "application/json";
-const FILE: &str = "application/octet-stream";
-
-/// The header that states whether a failed call may have been applied: "no" or "maybe".
-const APPLIED_HEADER: &str = "x-tenure-applied";
-
-/// An HTTP response before serialization.
-pub struct Reply {
-    status: StatusCode,
-    code: Code,
-    content: Content,
-    /// Rate limit headers and [`APPLIED_HEADER`].
-    headers: Vec<(&'static str, HeaderValue)>,
-    location: Option<HeaderValue>,
+/// The standard body of a successful response.
+#[derive(Default)]
+pub(super) struct Envelope {
+    pub(super) lease: Option<Lease>,
+    pub(super) data: Data,
+    pub(super) top_level_fields: Map<String, Value>,
+    pub(super) auth: Value,
+    /// Set if the response is wrapped, in which case the other fields are empty.
+    pub(super) wrap_info: Option<v1::WrapInfo>,
+    pub(super) warnings: Vec<String>,
+    /// Whether a list has more names. Only generic gRPC calls report this; HTTP clients request the
+    /// next page.
+    pub(super) has_more: bool,
 }
 
-/// The pipeline's response metadata that is copied to HTTP headers.
-const RATE_LIMIT_HEADERS: [&str; 3] = ["x-ratelimit-limit", "x-ratelimit-remaining", "retry-after"];
-
-pub(super) enum Content {
-    /// No body at all.
-    Empty,
-    /// Vault's response envelope.
-    Enveloped(Box<Envelope>),
-    /// JSON without an envelope.
-    Bare(Value),
-    /// A streamed file.
-    File(Body),
-    /// Text that is not JSON, with its media type.
-    Plain(String, &'static str),
-}
+/// A lease's ID, whether it is renewable, and its TTL in seconds.
+pub(super) type Lease = (String, bool, i64);
 
 /// The `data` field of an envelope.
-enum Data {
+pub(super) enum Data {
     /// A value built by the server.
     Value(Value),
     /// JSON text that is sent unchanged, so that large numbers keep their precision.
@@ -57,390 +37,6 @@ enum Data {
 impl Default for Data {
     fn default() -> Self {
         Self::Value(Value::Null)
-    }
-}
-
-/// A lease's ID, whether it is renewable, and its TTL in seconds.
-type Lease = (String, bool, i64);
-
-#[derive(Default)]
-pub(super) struct Envelope {
-    lease: Option<Lease>,
-    data: Data,
-    top_level_fields: Map<String, Value>,
-    auth: Value,
-    /// Set if the response is wrapped, in which case the other fields are empty.
-    pub(super) wrap_info: Option<v1::WrapInfo>,
-    warnings: Vec<String>,
-    /// Whether a list has more names. Only generic gRPC calls report this; HTTP clients request the
-    /// next page.
-    pub(super) has_more: bool,
-}
-
-impl Reply {
-    fn enveloped(envelope: Envelope) -> Self {
-        Self {
-            status: StatusCode::OK,
-            code: Code::Ok,
-            content: Content::Enveloped(Box::new(envelope)),
-            headers: Vec::new(),
-            location: None,
-        }
-    }
-
-    /// Creates a 204 response.
-    pub fn no_content() -> Self {
-        Self {
-            status: StatusCode::NO_CONTENT,
-            code: Code::Ok,
-            content: Content::Empty,
-            headers: Vec::new(),
-            location: None,
-        }
-    }
-
-    /// Creates a 200 response with `data`.
-    pub fn data(data: Value) -> Self {
-        Self::enveloped(Envelope {
-            data: Data::Value(data),
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a 200 response from JSON text, which is empty if there is no data. `seconds` is the
-    /// `lease_duration`.
-    pub fn text(data: Vec<u8>, seconds: i64, warnings: Vec<String>) -> Self {
-        let data = match data.is_empty() {
-            true => Data::default(),
-            false => Data::Text(Zeroizing::new(data)),
-        };
-        Self::enveloped(Envelope {
-            lease: Some((String::new(), false, seconds)),
-            data,
-            warnings,
-            ..Envelope::default()
-        })
-    }
-
-    /// Sets the lease ID, which is empty if there is no lease, and whether it is renewable.
-    pub fn with_lease(mut self, id: String, renewable: bool) -> Self {
-        if let Content::Enveloped(envelope) = &mut self.content
-            && let Some(lease) = &mut envelope.lease
-        {
-            (lease.0, lease.1) = (id, renewable);
-        }
-        self
-    }
-
-    /// Changes the status to 404 and keeps the body, such as the metadata of a deleted secret.
-    pub fn not_found(self) -> Self {
-        Self {
-            status: StatusCode::NOT_FOUND,
-            code: Code::NotFound,
-            ..self
-        }
-    }
-
-    /// Overrides the status, for a batch in which some items failed.
-    pub fn with_status(self, status: StatusCode) -> Self {
-        Self { status, ..self }
-    }
-
-    /// Creates a 307 redirect.
-    pub fn redirect(location: HeaderValue) -> Self {
-        Self {
-            location: Some(location),
-            ..Self::bare(StatusCode::TEMPORARY_REDIRECT, json!({ "errors": [] }))
-        }
-    }
-
-    /// Creates a 200 response with fields both in `data` and at the top level, as some `sys` paths
-    /// have. The envelope's own fields take precedence.
-    pub fn data_and_fields(fields: Map<String, Value>) -> Self {
-        Self::enveloped(Envelope {
-            top_level_fields: fields.clone(),
-            data: Data::Value(fields.into()),
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a 200 response with `auth`.
-    pub fn auth(auth: Value, warnings: Vec<String>) -> Self {
-        Self::enveloped(Envelope {
-            auth,
-            warnings,
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a 200 response with `wrap_info`.
-    pub fn wrapped(info: v1::WrapInfo) -> Self {
-        Self::enveloped(Envelope {
-            wrap_info: Some(info),
-            ..Envelope::default()
-        })
-    }
-
-    /// Renders the response for wrapping. Returns `None` if it is empty, an error, a file or
-    /// already wrapped.
-    pub fn into_rendered(self) -> Option<RenderedResponse> {
-        let is_error = !self.status.is_success();
-        let (json, accessor) = match self.content {
-            Content::Enveloped(envelope) if envelope.wrap_info.is_none() => {
-                let accessor = envelope.auth["accessor"].as_str().unwrap_or_default();
-                let accessor = accessor.to_owned();
-                (envelope.into_json(String::new()), accessor)
-            }
-            Content::Bare(value) if !is_error => (value.to_string().into_bytes(), String::new()),
-            Content::Plain(text, _) => {
-                let value = json!({ "text": text });
-                (value.to_string().into_bytes(), String::new())
-            }
-            Content::Empty | Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => {
-                return None;
-            }
-        };
-        Some(RenderedResponse {
-            json: Zeroizing::new(json),
-            accessor,
-        })
-    }
-
-    /// Restores a response from the JSON that [`Self::into_rendered`] produced.
-    pub fn from_rendered(json: &[u8]) -> Self {
-        let value = |raw: Box<RawValue>| serde_json::from_str(raw.get()).unwrap_or(Value::Null);
-        let fields = serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(json);
-        let mut fields = match fields {
-            Ok(fields) if fields.contains_key("lease_id") => fields,
-            _ => {
-                let value = serde_json::from_slice(json).unwrap_or(Value::Null);
-                return Self::bare(StatusCode::OK, value);
-            }
-        };
-        let mut take = |name: &str| fields.remove(name);
-        let data = match take("data") {
-            Some(data) if data.get() != "null" => {
-                Data::Text(Zeroizing::new(data.get().as_bytes().to_vec()))
-            }
-            _ => Data::default(),
-        };
-        let mut other = |name: &str| take(name).map_or(Value::Null, value);
-        let lease_id = other("lease_id").as_str().unwrap_or_default().to_owned();
-        let renewable = other("renewable") == true;
-        let seconds = other("lease_duration").as_i64().unwrap_or_default();
-        let auth = other("auth");
-        let warnings = serde_json::from_value(other("warnings")).unwrap_or_default();
-        Self::enveloped(Envelope {
-            lease: Some((lease_id, renewable, seconds)),
-            data,
-            auth,
-            warnings,
-            top_level_fields: fields
-                .into_iter()
-                .map(|(name, raw)| (name, value(raw)))
-                .collect(),
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a 200 response with a lease's ID, TTL and renewability.
-    pub fn lease(id: String, seconds: i64, renewable: bool, warnings: Vec<String>) -> Self {
-        Self::enveloped(Envelope {
-            lease: Some((id, renewable, seconds)),
-            warnings,
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a 202 response with warnings.
-    pub fn accepted(warnings: Vec<String>) -> Self {
-        Self {
-            status: StatusCode::ACCEPTED,
-            ..Self::enveloped(Envelope {
-                warnings,
-                ..Envelope::default()
-            })
-        }
-    }
-
-    /// Creates a 204 response, or a 200 response if there are warnings.
-    pub fn no_content_or_warnings(warnings: Vec<String>) -> Self {
-        if warnings.is_empty() {
-            return Self::no_content();
-        }
-        Self::enveloped(Envelope {
-            warnings,
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a 200 response with the requested window of the sorted keys in `data.keys`. If there
-    /// are none, creates a 404 response without an error message.
-    pub fn list(
-        keys: impl IntoIterator<Item = String>,
-        window: &ListWindow,
-        warnings: Vec<String>,
-    ) -> Self {
-        let mut keys: Vec<String> = keys.into_iter().collect();
-        window.apply(&mut keys, String::clone);
-        if keys.is_empty() {
-            return Self {
-                code: Code::NotFound,
-                ..Self::bare(StatusCode::NOT_FOUND, json!({ "errors": [] }))
-            };
-        }
-        Self::enveloped(Envelope {
-            data: Data::Value(json!({ "keys": keys })),
-            warnings,
-            ..Envelope::default()
-        })
-    }
-
-    /// Creates a JSON response without an envelope.
-    pub fn bare(status: StatusCode, body: Value) -> Self {
-        Self {
-            status,
-            code: Code::Ok,
-            content: Content::Bare(body),
-            headers: Vec::new(),
-            location: None,
-        }
-    }
-
-    /// Creates a 200 response that streams a file.
-    pub fn file(body: Body) -> Self {
-        Self {
-            status: StatusCode::OK,
-            code: Code::Ok,
-            content: Content::File(body),
-            location: None,
-            headers: Vec::new(),
-        }
-    }
-
-    /// Creates a 200 response with text of the given media type.
-    pub fn plain(text: String, kind: &'static str) -> Self {
-        Self {
-            content: Content::Plain(text, kind),
-            ..Self::bare(StatusCode::OK, Value::Null)
-        }
-    }
-
-    /// Creates an error response.
-    pub fn error(status: StatusCode, code: Code, message: &str) -> Self {
-        let body = match message {
-            "" => json!({ "errors": [] }),
-            message => json!({ "errors": [message] }),
-        };
-        Self {
-            code,
-            ..Self::bare(status, body)
-        }
-    }
-
-    /// Appends an explanation to an error, after the phrase that clients match.
-    pub fn explain(&mut self, message: &str) {
-        if let Content::Bare(body) = &mut self.content
-            && let Some(Value::Array(errors)) = body.get_mut("errors")
-        {
-            errors.push(message.into());
-        }
-    }
-
-    /// Adds a warning. A response without a body gets an envelope for it, and a successful response
-    /// without an envelope gets a `warnings` key. Errors, plain text and files cannot carry one.
-    pub fn warn(&mut self, warning: String) {
-        match &mut self.content {
-            Content::Enveloped(envelope) => envelope.warnings.push(warning),
-            Content::Empty => *self = Self::no_content_or_warnings(vec![warning]),
-            Content::Bare(Value::Object(body)) if self.status.is_success() => {
-                if let Value::Array(warnings) = body.entry("warnings").or_insert_with(|| json!([]))
-                {
-                    warnings.push(warning.into());
-                }
-            }
-            Content::Bare(_) | Content::Plain(..) | Content::File(_) => {}
-        }
-    }
-
-    /// Returns the response with these warnings added.
-    pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
-        warnings.into_iter().for_each(|warning| self.warn(warning));
-        self
-    }
-
-    /// Records that the list has more names.
-    pub fn set_has_more(&mut self) {
-        if let Content::Enveloped(envelope) = &mut self.content {
-            envelope.has_more = true;
-        }
-    }
-
-    /// Copies the rate limit headers from the pipeline's response metadata.
-    pub fn add_rate_limits(&mut self, headers: &MetadataMap) {
-        let rate_limits = RATE_LIMIT_HEADERS.iter().filter_map(|name| {
-            let value = headers.get(*name)?.to_str().ok()?;
-            Some((*name, HeaderValue::from_str(value).ok()?))
-        });
-        self.headers.extend(rate_limits);
-    }
-
-    /// Returns whether the status is anything but 404, and the content.
-    pub(super) fn into_content(self) -> (bool, Content) {
-        (self.status != StatusCode::NOT_FOUND, self.content)
-    }
-
-    /// Reports whether a failed call may have been applied, so that clients know whether to retry
-    /// on another node.
-    pub fn add_applied(&mut self, applied: &str) {
-        let value = HeaderValue::from_str(applied).ok();
-        self.headers
-            .extend(value.map(|value| (APPLIED_HEADER, value)));
-    }
-
-    /// Removes the body, for a HEAD request.
-    pub fn without_body(mut self) -> Self {
-        self.content = Content::Empty;
-        self
-    }
-
-    /// Serializes the reply. `id` becomes the envelope's `request_id`.
-    pub fn into_response(self, id: Option<RequestId>) -> Response<Body> {
-        let text = |mut text: Vec<u8>, kind| {
-            if !text.ends_with(b"\n") {
-                text.push(b'\n');
-            }
-            // The memory limit for unread responses counts the length, not the capacity.
-            text.shrink_to_fit();
-            let whole = http_body_util::Full::new(Bytes::from(text));
-            (Body::new(whole), kind)
-        };
-        let (body, kind) = match self.content {
-            Content::Empty => (Body::empty(), ""),
-            Content::Plain(plain, kind) => text(plain.into_bytes(), kind),
-            Content::Bare(value) => text(value.to_string().into_bytes(), JSON),
-            Content::Enveloped(envelope) => {
-                let id = id.map_or_else(String::new, |id| id.to_string());
-                text(envelope.into_json(id), JSON)
-            }
-            Content::File(body) => (body, FILE),
-        };
-        let mut response = Response::new(body);
-        *response.status_mut() = self.status;
-        let headers = response.headers_mut();
-        let set = HeaderValue::from_static;
-        headers.insert(header::CACHE_CONTROL, set("no-store"));
-        for (name, value) in self.headers {
-            headers.insert(name, value);
-        }
-        if !kind.is_empty() {
-            headers.insert(header::CONTENT_TYPE, set(kind));
-        }
-        if let Some(location) = self.location {
-            headers.insert(header::LOCATION, location);
-        }
-        response.extensions_mut().insert(self.code);
-        response
     }
 }
 
@@ -456,7 +52,41 @@ impl Envelope {
         (data, self.lease, self.auth, self.warnings)
     }
 
-    fn into_json(self, request_id: String) -> Vec<u8> {
+    /// Parses the output of [`Self::into_json`]. Returns `None` if the JSON is not an envelope.
+    pub(super) fn from_json(json: &[u8]) -> Option<Self> {
+        let value = |raw: Box<RawValue>| serde_json::from_str(raw.get()).unwrap_or(Value::Null);
+        let fields = serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(json);
+        let mut fields = fields
+            .ok()
+            .filter(|fields| fields.contains_key("lease_id"))?;
+        let mut take = |name: &str| fields.remove(name);
+        let data = match take("data") {
+            Some(data) if data.get() != "null" => {
+                Data::Text(Zeroizing::new(data.get().as_bytes().to_vec()))
+            }
+            _ => Data::default(),
+        };
+        let mut other = |name: &str| take(name).map_or(Value::Null, value);
+        let lease_id = other("lease_id").as_str().unwrap_or_default().to_owned();
+        let renewable = other("renewable") == true;
+        let seconds = other("lease_duration").as_i64().unwrap_or_default();
+        let auth = other("auth");
+        let warnings = serde_json::from_value(other("warnings")).unwrap_or_default();
+        Some(Self {
+            lease: Some((lease_id, renewable, seconds)),
+            data,
+            auth,
+            warnings,
+            top_level_fields: fields
+                .into_iter()
+                .map(|(name, raw)| (name, value(raw)))
+                .collect(),
+            ..Self::default()
+        })
+    }
+
+    /// Serializes the envelope.
+    pub(super) fn into_json(self, request_id: String) -> Vec<u8> {
         let (lease_id, renewable, seconds) = self.lease.unwrap_or_default();
         let warnings = match self.warnings.is_empty() {
             true => Value::Null,
@@ -500,126 +130,4 @@ fn wrap_info(info: &v1::WrapInfo) -> Value {
         object["wrapped_accessor"] = info.wrapped_accessor.as_str().into();
     }
     object
-}
-
-#[cfg(test)]
-mod tests {
-    use http_body_util::BodyExt;
-
-    use super::*;
-
-    async fn body(reply: Reply) -> (StatusCode, Option<Value>) {
-        let response = reply.into_response(None);
-        assert_eq!(response.headers()[header::CACHE_CONTROL], "no-store");
-        let status = response.status();
-        let bytes = response.into_body().collect().await.unwrap().to_bytes();
-        (status, serde_json::from_slice(&bytes).ok())
-    }
-
-    #[tokio::test]
-    async fn envelope_has_exactly_the_vault_keys() {
-        let (status, value) = body(Reply::data(json!({"a": 1}))).await;
-        assert_eq!(status, StatusCode::OK);
-        let mut keys: Vec<String> = value
-            .unwrap()
-            .as_object()
-            .unwrap()
-            .keys()
-            .cloned()
-            .collect();
-        keys.sort();
-        let expected = [
-            "auth",
-            "data",
-            "lease_duration",
-            "lease_id",
-            "renewable",
-            "request_id",
-            "warnings",
-            "wrap_info",
-        ];
-        assert_eq!(keys, expected);
-    }
-
-    #[tokio::test]
-    async fn json_data_is_returned_unchanged() {
-        let data = br#"{"n":12345678901234567890,"x":1e400,"n":0.10}"#;
-        let response = Reply::text(data.to_vec(), 60, Vec::new()).into_response(None);
-        let bytes = response.into_body().collect().await.unwrap().to_bytes();
-        let text = String::from_utf8(bytes.to_vec()).unwrap();
-        assert!(text.contains(std::str::from_utf8(data).unwrap()), "{text}");
-        let (status, missing) = body(Reply::text(Vec::new(), 0, Vec::new()).not_found()).await;
-        assert_eq!(
-            (status, missing.unwrap()["data"].clone()),
-            (StatusCode::NOT_FOUND, Value::Null)
-        );
-        let top_level_fields =
-            Map::from_iter([("data".to_owned(), json!(1)), ("a".to_owned(), json!(2))]);
-        let (_, both) = body(Reply::data_and_fields(top_level_fields)).await;
-        let both = both.unwrap();
-        assert_eq!((&both["data"]["data"], &both["a"]), (&json!(1), &json!(2)));
-    }
-
-    #[tokio::test]
-    async fn rendered_response_round_trips() {
-        let data = br#"{"n":12345678901234567890,"x":1.50}"#;
-        let bare = |value: Reply| value.into_rendered().unwrap().json;
-        let mut secret = Reply::text(data.to_vec(), 60, vec!["careful".into()]);
-        secret.set_has_more();
-        for reply in [
-            bare(secret),
-            bare(Reply::auth(json!({"accessor": "a"}), Vec::new())),
-            bare(Reply::lease("id".into(), 5, true, Vec::new())),
-            bare(Reply::data_and_fields(Map::from_iter([(
-                "a".to_owned(),
-                json!(2),
-            )]))),
-            bare(Reply::bare(StatusCode::OK, json!({"a": 1}))),
-        ] {
-            assert_eq!(bare(Reply::from_rendered(&reply)), reply);
-        }
-        let rate_limits = Reply::auth(json!({"accessor": "a"}), Vec::new()).into_rendered();
-        assert_eq!(rate_limits.unwrap().accessor, "a");
-        let empty = Reply::list([], &ListWindow::default(), Vec::new());
-        for nothing in [
-            Reply::no_content(),
-            empty,
-            Reply::wrapped(v1::WrapInfo::default()),
-        ] {
-            assert!(nothing.into_rendered().is_none());
-        }
-    }
-
-    #[tokio::test]
-    async fn no_content_is_204_and_empty_list_is_404() {
-        assert_eq!(
-            body(Reply::no_content()).await,
-            (StatusCode::NO_CONTENT, None)
-        );
-        let empty = body(Reply::list([], &ListWindow::default(), Vec::new())).await;
-        assert_eq!(
-            empty,
-            (StatusCode::NOT_FOUND, Some(json!({ "errors": [] })))
-        );
-        let (status, full) = body(Reply::list(
-            ["b".into(), "a".into(), "b".into()],
-            &ListWindow::default(),
-            Vec::new(),
-        ))
-        .await;
-        assert_eq!(status, StatusCode::OK);
-        assert_eq!(full.unwrap()["data"], json!({ "keys": ["a", "b"] }));
-        let mut done = Reply::no_content();
-        done.warn("late".into());
-        let (status, warned) = body(done).await;
-        assert_eq!(
-            (status, warned.unwrap()["warnings"].clone()),
-            (StatusCode::OK, json!(["late"]))
-        );
-        let (status, warned) = body(Reply::no_content_or_warnings(vec!["careful".into()])).await;
-        assert_eq!(
-            (status, warned.unwrap()["warnings"].clone()),
-            (StatusCode::OK, json!(["careful"]))
-        );
-    }
 }

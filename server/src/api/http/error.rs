@@ -6,7 +6,7 @@ use tenure_edge::listen::APPLIED_KEY;
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt;
 
-use super::{envelope::Reply, error_messages::vault_message};
+use super::{error_messages::vault_message, reply::Reply};
 use crate::error::{AMONG_OWN, MOUNT};
 
 /// Returns the HTTP status of an error. It also depends on the route `pattern`, because Vault and

@@ -7,8 +7,8 @@ use tenure_proto::v1;
 use super::{
     HttpCall,
     body::Input,
-    envelope::Reply,
     keys::{nonce, pgp_key, reply, share},
+    reply::Reply,
     route::{Route, delete, read, write},
 };
 use crate::error::Error;

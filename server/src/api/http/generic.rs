@@ -14,7 +14,7 @@ use tonic::{Code, Extensions, Status, body::Body, metadata::MetadataMap};
 
 use super::{
     Handler, dispatch,
-    envelope::{Content, Reply},
+    reply::{Content, Reply},
     route::{self, LOGICAL, Operation, RouteMatch},
 };
 use crate::{api::Services, error::Error, pipeline::ListWindow};

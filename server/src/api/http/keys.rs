@@ -10,7 +10,7 @@ use tenure_proto::v1::{self, RekeyTarget};
 use super::{
     HttpCall,
     body::{Fields, Input, base64},
-    envelope::Reply,
+    reply::Reply,
     route::{Route, delete, read, write},
     unsupported,
 };

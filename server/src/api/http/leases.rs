@@ -10,7 +10,7 @@ use tonic::Code;
 use super::{
     HttpCall,
     body::Input,
-    envelope::Reply,
+    reply::Reply,
     route::{Route, list, read, write},
     seconds, time, unsupported,
 };

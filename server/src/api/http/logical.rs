@@ -12,7 +12,7 @@ use tonic::Code;
 use super::{
     HttpCall,
     body::{Input, OPERATION_PARAMETERS, QueryParams, json_text},
-    envelope::Reply,
+    reply::Reply,
     route::{LOGICAL, Route, delete, list, patch, read, scan, write},
     seconds, token, unsupported,
 };

@@ -22,6 +22,7 @@ mod metrics;
 mod mounts;
 mod policies;
 mod quotas;
+mod reply;
 mod rotate;
 mod route;
 mod sys;
@@ -45,8 +46,8 @@ use self::{
     binding::{Handler, HttpBinding, HttpCall, ReplyFuture},
     body::{Fields, Input, QueryParams},
     caller::HttpCaller,
-    envelope::Reply,
     error::error_reply,
+    reply::Reply,
     route::RouteMatch,
     values::{null_if_empty, num_uses, seconds, time},
 };

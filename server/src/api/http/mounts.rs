@@ -10,7 +10,7 @@ use tenure_proto::v1;
 use super::{
     HttpCall,
     body::{Fields, Input},
-    envelope::Reply,
+    reply::Reply,
     route::{LOGICAL, Route, delete, help, read, write},
     seconds,
     token_roles::{role_token_type, texts, token_type},

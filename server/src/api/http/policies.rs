@@ -9,7 +9,7 @@ use tenure_proto::v1::{self, get_capabilities_request::Target};
 use super::{
     HttpCall,
     body::Input,
-    envelope::Reply,
+    reply::Reply,
     route::{Route, delete, list, read, write},
     unsupported,
 };

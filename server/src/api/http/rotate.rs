@@ -7,7 +7,7 @@ use tenure_proto::v1;
 use super::{
     HttpCall,
     body::Input,
-    envelope::Reply,
+    reply::Reply,
     route::{Route, read, write},
     time,
 };

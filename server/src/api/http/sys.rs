@@ -13,8 +13,8 @@ use super::{
     HttpCaller, ReplyFuture,
     body::{Input, QueryParams},
     cluster::url,
-    envelope::Reply,
     keys::{pgp_key, pgp_keys, share},
+    reply::Reply,
     route::{Operation, Route, read, write},
     time, unsupported,
 };

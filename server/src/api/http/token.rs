@@ -7,8 +7,8 @@ use tenure_proto::v1;
 use super::{
     HttpCall,
     body::Input,
-    envelope::Reply,
     null_if_empty, num_uses,
+    reply::Reply,
     route::{Route, list, read, write},
     seconds, time,
 };

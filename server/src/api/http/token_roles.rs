@@ -10,8 +10,8 @@ use tenure_proto::v1::{self, RoleTokenType as Kind};
 use super::{
     HttpCall,
     body::{Fields, Input},
-    envelope::Reply,
     mounts::object_reply,
+    reply::Reply,
     route::{Route, delete, list, read, write},
     seconds, unsupported,
 };

@@ -8,7 +8,7 @@ use tenure_proto::{Rpc, v1};
 use super::{
     HttpCall,
     body::{Fields, Input, QueryParams, json_text},
-    envelope::Reply,
+    reply::Reply,
     route::{Route, find_by_method, read, write},
     seconds, time, token,
 };
