@@ -3,6 +3,7 @@ use std::sync::atomic::AtomicBool;
 use proptest::prelude::*;
 
 use super::*;
+use crate::{ClientNetwork, PreemptionSignal};
 
 const LIMITS: SlotLimits = SlotLimits {
     total: 8,
