@@ -16,19 +16,8 @@ use tenure_core::{
     types::Path,
 };
 
-use super::incoming::IncomingRequest;
+use super::{incoming::IncomingRequest, record::AuditedHeader};
 use crate::error::Error;
-
-/// A request header that is included in audit records. It has no `Debug`, because it may be secret.
-#[derive(Clone)]
-pub struct AuditedHeader {
-    /// The header name, in lower case.
-    pub name: String,
-    /// The header value.
-    pub value: String,
-    /// Whether the value is recorded as an HMAC.
-    pub hashed: bool,
-}
 
 /// Collects the audit details of one request.
 #[derive(Default)]

@@ -22,10 +22,10 @@ use tonic::Code;
 
 use self::device::{Device, RejectedFlag};
 pub use self::{
-    call::{AuditCollector, AuditDetails, AuditedHeader},
+    call::{AuditCollector, AuditDetails},
     incoming::{IncomingRequest, response_code},
     message::request_fields_json,
-    record::{AuditedOutcome, AuditedRequest, RecordKind, format_records},
+    record::{AuditedHeader, AuditedOutcome, AuditedRequest, RecordKind, format_records},
 };
 use crate::{
     config::{AuditConfig, AuditDevice},

@@ -5,10 +5,31 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tenure_edge::config::{
-    ConfigError, ListenerDraft, Section, as_address, as_bool, listen_address,
+    ConfigError, ListenerConfig, ListenerDraft, Section, as_address, as_bool, listen_address,
 };
 
-use super::{Listener, UnauthenticatedAccess, keys};
+use super::keys;
+
+/// A `listener` stanza.
+#[derive(Clone, Debug)]
+pub struct Listener {
+    /// The listener settings that the server and the agent share.
+    pub edge: ListenerConfig,
+    /// `cluster_address`: the bind address of the peer port. Only the first listener's value is
+    /// used.
+    pub cluster_address: Option<SocketAddr>,
+    /// `disable_unauthed_rekey_endpoints`, `disable_unauthed_generate_root_endpoints`.
+    pub unauthenticated_access: UnauthenticatedAccess,
+}
+
+/// The endpoints that a listener serves without a token. All are off by default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UnauthenticatedAccess {
+    /// `disable_unauthed_rekey_endpoints = false`: allows the rekey endpoints.
+    pub rekey: bool,
+    /// `disable_unauthed_generate_root_endpoints = false`: allows the generate-root endpoints.
+    pub generate_root: bool,
+}
 
 /// A parsed listener whose maximum request duration may still default to the top-level setting.
 #[derive(Debug)]

@@ -11,12 +11,12 @@ pub mod keys;
 mod listener;
 mod read;
 mod seal;
+mod settings;
 mod storage;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tenure_edge::config::defaults::API_PORT;
 use tenure_edge::config::{
@@ -29,127 +29,10 @@ use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 pub use audit::{AuditConfig, AuditDevice};
 pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
+pub use listener::{Listener, UnauthenticatedAccess};
 pub use seal::{KeySource, SealStanza, StaticSeal, TransitSeal};
-pub use storage::TemporaryData;
-
-/// A node's validated configuration.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// The client listeners. There is at least one.
-    pub listeners: Vec<Listener>,
-    /// The node's Raft storage.
-    pub storage: StorageConfig,
-    /// `api_addr`: the address at which clients reach this node. It is advertised to other nodes
-    /// and shown in status. Defaults to the first listener's address, unless that is a wildcard.
-    pub api_addr: ApiUrl,
-    /// `cluster_addr`: the address at which other nodes reach this node. Defaults to the host of
-    /// `api_addr` and the port of the first listener's `cluster_address`.
-    pub cluster_addr: HostPort,
-    /// The bind address of the peer port: the first listener's `cluster_address`. Defaults to that
-    /// listener's address with the next port.
-    pub cluster_listen: SocketAddr,
-    /// `cluster_name`: a display name, which should be the same on all nodes.
-    pub cluster_name: Option<String>,
-    /// `default_lease_ttl`: the TTL of tokens and leases that do not request one.
-    pub default_lease_ttl: Duration,
-    /// `max_lease_ttl`: the maximum TTL of tokens and leases.
-    pub max_lease_ttl: Duration,
-    /// The `seal` stanza, for auto-unseal. If `None`, the node is unsealed with key shares.
-    pub seal: Option<SealStanza>,
-    /// `log_level` and `log_format`.
-    pub log: LogConfig,
-    /// The `telemetry` stanza.
-    pub telemetry: TelemetryConfig,
-    /// The `audit` stanzas and related settings.
-    pub audit: AuditConfig,
-    /// Warnings about ignored or unsafe settings, to log once telemetry is initialized.
-    pub warnings: Vec<String>,
-}
-
-/// A `listener` stanza.
-#[derive(Clone, Debug)]
-pub struct Listener {
-    /// The listener settings that the server and the agent share.
-    pub edge: ListenerConfig,
-    /// `cluster_address`: the bind address of the peer port. Only the first listener's value is
-    /// used.
-    pub cluster_address: Option<SocketAddr>,
-    /// `disable_unauthed_rekey_endpoints`, `disable_unauthed_generate_root_endpoints`.
-    pub unauthenticated_access: UnauthenticatedAccess,
-}
-
-/// The endpoints that a listener serves without a token. All are off by default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct UnauthenticatedAccess {
-    /// `disable_unauthed_rekey_endpoints = false`: allows the rekey endpoints.
-    pub rekey: bool,
-    /// `disable_unauthed_generate_root_endpoints = false`: allows the generate-root endpoints.
-    pub generate_root: bool,
-}
-
-/// The `storage "raft"` stanza, or `storage "inmem"`.
-#[derive(Clone, Debug)]
-pub struct StorageConfig {
-    /// The temporary data directory of `storage "inmem"` and dev mode. It is deleted when the last
-    /// clone is dropped.
-    pub temporary: Option<Arc<TemporaryData>>,
-    /// `path`: the data directory. It or its parent must exist.
-    pub path: PathBuf,
-    /// `node_id`: the node's stable name. Defaults to the host name.
-    pub node_id: NodeName,
-    /// The `retry_join` stanzas: nodes to contact until one admits this node.
-    pub retry_join: Vec<RetryJoin>,
-    /// `join_token_required`: whether new nodes can join only with a join token.
-    pub join_token_required: bool,
-    /// `performance { heartbeat_ms, election_min_ms, election_max_ms }`.
-    pub timing: RaftTiming,
-    /// `snapshot_threshold_bytes`: log bytes between snapshots.
-    pub snapshot_threshold_bytes: u64,
-    /// `trailing_logs`: log entries retained after a snapshot.
-    pub trailing_logs: u64,
-}
-
-/// Raft heartbeat and election timing. It must be the same on all nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RaftTiming {
-    /// The interval between the leader's heartbeats.
-    pub heartbeat_ms: u64,
-    /// The shortest election timeout.
-    pub election_min_ms: u64,
-    /// The longest election timeout, which is also the leader lease.
-    pub election_max_ms: u64,
-}
-
-impl Default for RaftTiming {
-    fn default() -> Self {
-        Self {
-            heartbeat_ms: defaults::HEARTBEAT_MS,
-            election_min_ms: defaults::ELECTION_MIN_MS,
-            election_max_ms: defaults::ELECTION_MAX_MS,
-        }
-    }
-}
-
-/// A `retry_join` stanza: a node to contact in order to join the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RetryJoin {
-    /// `leader_peer_addr`: the node's peer port. If only `leader_api_addr` is set, this is the same
-    /// host with the next port, which is the default in Vault and Tenure.
-    pub peer_addr: HostPort,
-    /// `leader_api_addr`: the node's API address.
-    pub api_addr: Option<ApiUrl>,
-    /// `join_token_file`: a file that contains a join token. Without one, the joining node
-    /// authenticates by being unsealed.
-    pub join_token_file: Option<PathBuf>,
-}
-
-/// The `telemetry` stanza.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TelemetryConfig {
-    /// `prometheus_address`: the address that serves `/metrics`, without TLS. Disabled unless set.
-    /// A bare port, such as ":9102", binds to loopback.
-    pub prometheus_address: Option<SocketAddr>,
-}
+pub use settings::{Config, TelemetryConfig};
+pub use storage::{RaftTiming, RetryJoin, StorageConfig, TemporaryData};
 
 impl Config {
     /// Loads files and directories in order, applies environment variables, and validates the

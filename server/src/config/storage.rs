@@ -9,11 +9,67 @@ use tenure_edge::config::{
 };
 use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 
-use super::{RaftTiming, RetryJoin, StorageConfig, defaults, keys};
+use super::{defaults, keys};
 
 /// The warning for `storage "inmem"`.
 const INMEM: &str =
     "storage \"inmem\": data is stored in a temporary directory and deleted when the server exits";
+
+/// The `storage "raft"` stanza, or `storage "inmem"`.
+#[derive(Clone, Debug)]
+pub struct StorageConfig {
+    /// The temporary data directory of `storage "inmem"` and dev mode. It is deleted when the last
+    /// clone is dropped.
+    pub temporary: Option<Arc<TemporaryData>>,
+    /// `path`: the data directory. It or its parent must exist.
+    pub path: PathBuf,
+    /// `node_id`: the node's stable name. Defaults to the host name.
+    pub node_id: NodeName,
+    /// The `retry_join` stanzas: nodes to contact until one admits this node.
+    pub retry_join: Vec<RetryJoin>,
+    /// `join_token_required`: whether new nodes can join only with a join token.
+    pub join_token_required: bool,
+    /// `performance { heartbeat_ms, election_min_ms, election_max_ms }`.
+    pub timing: RaftTiming,
+    /// `snapshot_threshold_bytes`: log bytes between snapshots.
+    pub snapshot_threshold_bytes: u64,
+    /// `trailing_logs`: log entries retained after a snapshot.
+    pub trailing_logs: u64,
+}
+
+/// Raft heartbeat and election timing. It must be the same on all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RaftTiming {
+    /// The interval between the leader's heartbeats.
+    pub heartbeat_ms: u64,
+    /// The shortest election timeout.
+    pub election_min_ms: u64,
+    /// The longest election timeout, which is also the leader lease.
+    pub election_max_ms: u64,
+}
+
+impl Default for RaftTiming {
+    fn default() -> Self {
+        Self {
+            heartbeat_ms: defaults::HEARTBEAT_MS,
+            election_min_ms: defaults::ELECTION_MIN_MS,
+            election_max_ms: defaults::ELECTION_MAX_MS,
+        }
+    }
+}
+
+/// A `retry_join` stanza: a node to contact in order to join the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetryJoin {
+    /// `leader_peer_addr`: the node's peer port. If only `leader_api_addr` is set, this is the same
+    /// host with the next port, which is the default in Vault and Tenure.
+    pub peer_addr: HostPort,
+    /// `leader_api_addr`: the node's API address.
+    pub api_addr: Option<ApiUrl>,
+    /// `join_token_file`: a file that contains a join token. Without one, the joining node
+    /// authenticates by being unsealed.
+    pub join_token_file: Option<PathBuf>,
+}
 
 /// A parsed `storage` stanza, before overrides and defaults are applied.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ mod real_world;
 use super::*;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use tenure_edge::config::TlsVersion;
 

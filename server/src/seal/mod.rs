@@ -35,7 +35,7 @@ use tenure_raft::node::{Node, Quorum};
 use tokio::{sync::Semaphore, task::AbortHandle};
 use tonic::Code;
 
-use self::{attempt::UnsealAttempt, unseal::UNSEAL_CALLS_MAX};
+use self::attempt::UnsealAttempt;
 pub use self::{
     attempts::{
         Attempts, GenerateRootStatus, GenerateRootUpdate, RekeyPlan, RekeyStatus, RekeyUpdate,
@@ -60,6 +60,9 @@ use crate::{
 const ROOT_KEY_BYTES: usize = 32;
 /// How long a node tries to catch up with a leader before it verifies key shares.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+/// The maximum number of concurrent unseal requests, counted separately for known shares and for
+/// all others. Unsealing needs no token.
+const UNSEAL_CALLS_MAX: usize = 8;
 
 /// A node's seal.
 pub struct Sealer {

@@ -17,9 +17,6 @@ use tonic::Code;
 use super::{CATCH_UP_WAIT, SealStatus, Sealer, attempt::ShareValidity, attempts};
 use crate::{error::Error, state::StateView};
 
-/// The maximum number of concurrent unseal requests, counted separately for known shares and for
-/// all others. Unsealing needs no token.
-pub(super) const UNSEAL_CALLS_MAX: usize = 8;
 /// How long a submitted share waits for this node to find the cluster that it will join.
 pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(20);
 /// The polling interval during that wait.

@@ -1,21 +1,12 @@
 //! Binds calls to HTTP: their routes, request parsing and response formatting.
 
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::{future::Future, pin::Pin};
 
 use tenure_backends::unsupported::Unsupported;
-use tenure_proto::v1;
 use tonic::Status;
 
-use super::{
-    backup,
-    body::Input,
-    caller::HttpCaller,
-    reply::Reply,
-    route::{Route, RouteEntry},
-    sys,
-};
+use super::{body::Input, reply::Reply, route::Route};
 use crate::{
-    api::Services,
     error::Error,
     pipeline::{AnyCall, Call, CallResponse, UnauthenticatedEndpoint},
 };
@@ -44,16 +35,6 @@ pub trait HttpCall: Call {
 
 /// A future that resolves to a reply.
 pub type ReplyFuture = Pin<Box<dyn Future<Output = Result<Reply, Status>> + Send>>;
-/// The handler of a route.
-#[derive(Clone, Copy)]
-pub enum Handler {
-    /// A pipeline call.
-    Call(HttpBinding),
-    /// An endpoint that needs no token.
-    Unauthenticated(fn(Arc<Services>, HttpCaller, Input) -> ReplyFuture),
-    /// An endpoint that streams a file.
-    Streamed(backup::StreamedHandler),
-}
 
 /// The type-erased form of an [`HttpCall`].
 #[derive(Clone, Copy)]
@@ -73,7 +54,7 @@ pub struct HttpBinding {
 }
 
 impl HttpBinding {
-    const fn for_call<C: HttpCall>() -> Self {
+    pub(super) const fn for_call<C: HttpCall>() -> Self {
         Self {
             method: C::METHOD,
             unauthenticated: C::UNAUTHENTICATED,
@@ -91,58 +72,4 @@ impl HttpBinding {
             },
         }
     }
-}
-
-/// A unary method of the public API, which may have HTTP routes.
-trait Unary {
-    /// Returns the method's routes.
-    fn entries() -> Vec<RouteEntry>;
-}
-
-impl<C: HttpCall> Unary for C {
-    fn entries() -> Vec<RouteEntry> {
-        let handler = Handler::Call(HttpBinding::for_call::<C>());
-        let entry = |route: &Route| RouteEntry {
-            route: *route,
-            handler,
-        };
-        C::ROUTES.iter().map(entry).collect()
-    }
-}
-
-/// Marks requests that have no `HttpCall` routes. `sys::UNAUTHENTICATED_ROUTES` has those that a
-/// sealed node serves, and a login is a write to a path in its mount.
-macro_rules! served_elsewhere {
-    ($($request:ident),*) => {$(
-        impl Unary for v1::$request {
-            fn entries() -> Vec<RouteEntry> {
-                Vec::new()
-            }
-        }
-    )*};
-}
-
-served_elsewhere!(
-    InitRequest,
-    GetSealStatusRequest,
-    UnsealRequest,
-    JoinRequest,
-    LoginRequest
-);
-
-macro_rules! route_entries {
-    ($($request:ty,)*) => {
-        [$(<$request as Unary>::entries()),*]
-    };
-}
-
-/// Returns all routes, including the unauthenticated and the streamed ones.
-pub fn routes() -> Vec<RouteEntry> {
-    let calls = tenure_proto::unary_requests!(route_entries);
-    let open = sys::UNAUTHENTICATED_ROUTES
-        .map(|(route, handler)| (route, Handler::Unauthenticated(handler)));
-    let files = backup::STREAMED.map(|(route, handler)| (route, Handler::Streamed(handler)));
-    let others = open.into_iter().chain(files);
-    let others = others.map(|(route, handler)| RouteEntry { route, handler });
-    calls.into_iter().flatten().chain(others).collect()
 }

@@ -2,7 +2,6 @@
 
 use tonic::{Extensions, metadata::MetadataMap};
 
-use super::generic;
 use crate::{
     operations::Refused,
     pipeline::{
@@ -11,6 +10,11 @@ use crate::{
         wrap::{HttpPath, WRAP_TTL},
     },
 };
+
+/// The page that a generic `List` call requests. It travels in the request's extensions, so that
+/// policies do not treat it as a parameter.
+#[derive(Clone)]
+pub struct Page(pub ListWindow);
 
 /// The sender of an HTTP request.
 #[derive(Clone)]
@@ -35,7 +39,7 @@ impl HttpCaller {
     /// Returns the call options. An HTTP list returns all pages, or a window of them, in one
     /// response. A generic gRPC call supplies its own page.
     pub fn options(&self, window: ListWindow) -> CallOptions {
-        let page = self.extensions.get::<generic::Page>();
+        let page = self.extensions.get::<Page>();
         let no_forwarding = self.metadata.get("x-vault-no-request-forwarding");
         CallOptions {
             list: ListOptions {

@@ -12,17 +12,14 @@ use serde_json::Value;
 use tenure_proto::v1;
 use tonic::{Code, Extensions, Status, body::Body, metadata::MetadataMap};
 
+pub use super::caller::Page;
 use super::{
     Handler, dispatch,
     reply::{Content, Reply},
-    route::{self, LOGICAL, Operation, RouteMatch},
+    route::{LOGICAL, Operation},
+    route_table::{self, RouteMatch},
 };
-use crate::{api::Services, error::Error, pipeline::ListWindow};
-
-/// The page that a `List` call requests. It travels in the request's extensions, so that policies
-/// do not treat it as a parameter.
-#[derive(Clone)]
-pub struct Page(pub ListWindow);
+use crate::{api::Services, error::Error};
 
 /// The response to a generic call.
 #[derive(Default)]
@@ -50,7 +47,7 @@ pub fn serves(operation: Operation, path: &str) -> bool {
     if !matches!(first, Some("sys" | "auth")) {
         return false;
     }
-    match route::find(operation, &format!("/v1/{path}")) {
+    match route_table::find(operation, &format!("/v1/{path}")) {
         RouteMatch::Route(entry, _) => {
             entry.route.pattern != LOGICAL && !matches!(entry.handler, Handler::Streamed(_))
         }

@@ -25,6 +25,7 @@ mod quotas;
 mod reply;
 mod rotate;
 mod route;
+mod route_table;
 mod sys;
 mod token;
 mod token_roles;
@@ -43,17 +44,18 @@ use tenure_edge::listen::RequestId;
 use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 
 use self::{
-    binding::{Handler, HttpBinding, HttpCall, ReplyFuture},
+    binding::{HttpBinding, HttpCall, ReplyFuture},
     body::{Fields, Input, QueryParams},
     caller::HttpCaller,
     error::error_reply,
     reply::Reply,
-    route::RouteMatch,
+    route_table::{Handler, RouteMatch},
     values::{null_if_empty, num_uses, seconds, time},
 };
 pub use self::{
     error::error_response,
-    route::{Operation, pattern_of, patterns},
+    route::Operation,
+    route_table::{pattern_of, patterns},
     wrapping::render,
 };
 use super::Services;
@@ -179,7 +181,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         path: path.strip_prefix("/v1/").unwrap_or(&path).to_owned(),
         raw_parameters: None,
     };
-    if let RouteMatch::Route(entry, _) = route::find(operation, &path)
+    if let RouteMatch::Route(entry, _) = route_table::find(operation, &path)
         && let Handler::Streamed(handler) = entry.handler
     {
         return handler(services, caller, body).await;
@@ -194,7 +196,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         let error = Error::invalid_argument("cannot write to a path that ends in a slash");
         return reject(&services, &caller, Refused::from_error(&error)).await;
     }
-    let (entry, captures) = match route::find(operation, &path) {
+    let (entry, captures) = match route_table::find(operation, &path) {
         RouteMatch::Route(entry, captures) => (entry, captures),
         RouteMatch::UnsupportedOperation if operation == Operation::Head => {
             return Ok(unsupported_method(&parts.method));

@@ -9,7 +9,8 @@ use super::{
     HttpCall,
     body::{Fields, Input, QueryParams, json_text},
     reply::Reply,
-    route::{Route, find_by_method, read, write},
+    route::{Route, read, write},
+    route_table::find_by_method,
     seconds, time, token,
 };
 use crate::{

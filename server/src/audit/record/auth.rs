@@ -8,7 +8,10 @@ use tenure_core::{
     types::PolicyName,
 };
 
-use super::{AuditedRequest, ROOT, hashes::DeviceHasher};
+use super::{
+    hashes::DeviceHasher,
+    input::{AuditedRequest, ROOT},
+};
 use crate::operations::timestamp;
 
 /// The token type recorded when there is no authenticated caller.

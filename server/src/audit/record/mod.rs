@@ -6,30 +6,21 @@
 
 mod auth;
 mod hashes;
+mod input;
 mod parts;
 
 use std::time::SystemTime;
 
 use serde::Serialize;
-use tenure_backends::AuditedFields;
-use tenure_core::{
-    barrier::Barrier,
-    policy::{DecidingRule, Operation},
-    state::MountRecord,
-    token::CallerToken,
-};
-use tenure_proto::v1;
+use tenure_core::{barrier::Barrier, policy::Operation};
 
+pub use self::input::{AuditedHeader, AuditedOutcome, AuditedRequest};
 use self::{
     auth::{Auth, auth},
     hashes::DeviceHasher,
     parts::{Lease, MountPart, RequestPart, ResponsePart, WrapPart, parse_response},
 };
-use super::call::AuditedHeader;
 use crate::config::AuditDevice;
-
-/// The only namespace.
-const ROOT: &str = "root";
 
 /// Which records to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,48 +31,6 @@ pub enum RecordKind {
     Response,
     /// Both records, for a request without side effects.
     Both,
-}
-
-/// The request details for a record. It has no `Debug`, because it holds secrets.
-#[derive(Default)]
-pub struct AuditedRequest<'a> {
-    /// The request ID, as it appears in logs.
-    pub id: &'a str,
-    /// The client's address and port.
-    pub remote: &'a str,
-    /// The token that the client presented, valid or not.
-    pub token: Option<&'a str>,
-    /// The authenticated caller.
-    pub caller: Option<&'a CallerToken>,
-    /// The requested operation.
-    pub operation: Option<Operation>,
-    /// The logical path.
-    pub path: &'a str,
-    /// The request data, as the text of a JSON object.
-    pub data: Option<&'a str>,
-    /// The response wrapping TTL, in seconds.
-    pub wrap_ttl: Option<u64>,
-    /// The headers to include.
-    pub headers: &'a [AuditedHeader],
-    /// The mount that serves the path.
-    pub mount: Option<&'a MountRecord>,
-    /// The endpoint's audit field settings. If `None`, all values are hashed, whatever their type.
-    pub fields: Option<AuditedFields>,
-    /// Whether the request was authorized, or `None` if it did not reach authorization.
-    pub allowed: Option<bool>,
-    /// The policy rule that decided.
-    pub rule: Option<&'a DecidingRule>,
-}
-
-/// The result of a request. It has no `Debug`, because it holds secrets.
-#[derive(Default)]
-pub struct AuditedOutcome<'a> {
-    /// The response body, in its HTTP JSON form.
-    pub response_body: Option<&'a [u8]>,
-    /// The wrapping token's details, if the response was wrapped.
-    pub wrap_info: Option<&'a v1::WrapInfo>,
-    /// The error message, if the request failed.
-    pub error: Option<&'a str>,
 }
 
 #[derive(Serialize)]

@@ -9,11 +9,10 @@ use tenure_core::state::MountRecord;
 use tenure_proto::v1;
 
 use super::{
-    AuditedRequest, ROOT,
     auth::{Auth, RenderedAuth},
     hashes::DeviceHasher,
+    input::{AuditedHeader, AuditedRequest, ROOT},
 };
-use crate::audit::call::AuditedHeader;
 
 #[derive(Serialize)]
 pub(super) struct Namespace {

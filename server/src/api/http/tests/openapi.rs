@@ -69,7 +69,7 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
     }
     let operation = route::operation(&method.parse().unwrap(), |_| false).unwrap();
     let path = format!("/v1/{pattern}").replace("{lease_id...}", LEASE_ID);
-    let RouteMatch::Route(entry, captures) = route::find(operation, &path) else {
+    let RouteMatch::Route(entry, captures) = route_table::find(operation, &path) else {
         panic!("no route {method} {pattern}");
     };
     let mut input = input(entry.route.pattern, &body.to_string()).ok().unwrap();

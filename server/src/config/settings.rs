@@ -1,0 +1,50 @@
+//! The validated configuration.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tenure_edge::config::{ApiUrl, HostPort, LogConfig};
+
+use super::{AuditConfig, Listener, SealStanza, StorageConfig};
+
+/// A node's validated configuration.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The client listeners. There is at least one.
+    pub listeners: Vec<Listener>,
+    /// The node's Raft storage.
+    pub storage: StorageConfig,
+    /// `api_addr`: the address at which clients reach this node. It is advertised to other nodes
+    /// and shown in status. Defaults to the first listener's address, unless that is a wildcard.
+    pub api_addr: ApiUrl,
+    /// `cluster_addr`: the address at which other nodes reach this node. Defaults to the host of
+    /// `api_addr` and the port of the first listener's `cluster_address`.
+    pub cluster_addr: HostPort,
+    /// The bind address of the peer port: the first listener's `cluster_address`. Defaults to that
+    /// listener's address with the next port.
+    pub cluster_listen: SocketAddr,
+    /// `cluster_name`: a display name, which should be the same on all nodes.
+    pub cluster_name: Option<String>,
+    /// `default_lease_ttl`: the TTL of tokens and leases that do not request one.
+    pub default_lease_ttl: Duration,
+    /// `max_lease_ttl`: the maximum TTL of tokens and leases.
+    pub max_lease_ttl: Duration,
+    /// The `seal` stanza, for auto-unseal. If `None`, the node is unsealed with key shares.
+    pub seal: Option<SealStanza>,
+    /// `log_level` and `log_format`.
+    pub log: LogConfig,
+    /// The `telemetry` stanza.
+    pub telemetry: TelemetryConfig,
+    /// The `audit` stanzas and related settings.
+    pub audit: AuditConfig,
+    /// Warnings about ignored or unsafe settings, to log once telemetry is initialized.
+    pub warnings: Vec<String>,
+}
+
+/// The `telemetry` stanza.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TelemetryConfig {
+    /// `prometheus_address`: the address that serves `/metrics`, without TLS. Disabled unless set.
+    /// A bare port, such as ":9102", binds to loopback.
+    pub prometheus_address: Option<SocketAddr>,
+}
