@@ -4,41 +4,11 @@
 //! that would store something the older binary misreads calls [`require`] first. The version never
 //! decreases, so a check does not have to be part of a transaction's read set.
 
-use std::fmt;
-
-use crate::{
-    mount::MountError,
-    request_error::RequestError,
-    state::View,
-    token::{ErrorKind, TokenError},
-};
+use crate::state::View;
+pub use crate::types::ClusterVersion;
 
 /// The command that raises the cluster version.
 pub const RAISE_COMMAND: &str = "tenure operator cluster-version raise";
-
-/// A cluster version. `docs/internals/storage-format.md` lists what each one adds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ClusterVersion(u32);
-
-impl ClusterVersion {
-    /// The baseline: every release from before cluster versions were introduced.
-    pub const V1: Self = Self(1);
-    /// The first version that an operator has to enable.
-    pub const V2: Self = Self(2);
-    /// The highest version that this build supports. New clusters start at it.
-    pub const CURRENT: Self = Self::V2;
-
-    /// Returns the version as a number.
-    pub const fn get(self) -> u32 {
-        self.0
-    }
-}
-
-impl fmt::Display for ClusterVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// A request needs a feature that the cluster version does not allow yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,19 +30,6 @@ impl VersionTooLow {
     pub const REASON: &'static str = "CLUSTER_VERSION_TOO_LOW";
 }
 
-impl From<VersionTooLow> for MountError {
-    fn from(error: VersionTooLow) -> Self {
-        Self::Token(TokenError::from(error))
-    }
-}
-
-impl From<VersionTooLow> for RequestError {
-    fn from(error: VersionTooLow) -> Self {
-        Self::new(ErrorKind::FailedPrecondition, VersionTooLow::REASON, "")
-            .with_message(error.to_string())
-    }
-}
-
 /// Returns the cluster version of the state that `view` reads.
 pub fn current(view: &View<'_>) -> ClusterVersion {
     ClusterVersion(view.cluster_version())
@@ -83,8 +40,8 @@ pub fn is_at_least(view: &View<'_>, version: ClusterVersion) -> bool {
     current(view) >= version
 }
 
-/// Checks that the cluster is at `required` or later. `?` converts the error into a [`RequestError`], a
-/// [`MountError`] or a [`TokenError`].
+/// Checks that the cluster is at `required` or later. `?` converts the error into a
+/// `RequestError`, a `MountError` or a `TokenError`.
 ///
 /// # Errors
 /// The version has not been raised yet. The message names `feature` and [`RAISE_COMMAND`].
@@ -109,7 +66,10 @@ mod tests {
     use super::*;
     use crate::{
         barrier::{Barrier, Keyring},
+        mount::MountError,
+        request_error::RequestError,
         testing::{MemoryStore, TestRandom},
+        token::ErrorKind,
         types::UnixMillis,
     };
 

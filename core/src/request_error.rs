@@ -4,8 +4,8 @@
 use std::{borrow::Cow, error::Error, fmt, sync::Arc};
 
 use crate::{
-    barrier::BarrierError, lease::LeaseError, mount::MountError, names::NameError,
-    state::ReadError, token::ErrorKind, token::TokenError,
+    barrier::BarrierError, cluster_version::VersionTooLow, lease::LeaseError, mount::MountError,
+    names::NameError, state::ReadError, token::ErrorKind, token::TokenError,
 };
 
 /// The error for a rejected request. A rejected request changes nothing.
@@ -82,6 +82,13 @@ impl fmt::Display for RequestError {
 impl Error for RequestError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         self.source.as_deref().map(|source| source as _)
+    }
+}
+
+impl From<VersionTooLow> for RequestError {
+    fn from(error: VersionTooLow) -> Self {
+        Self::new(ErrorKind::FailedPrecondition, VersionTooLow::REASON, "")
+            .with_message(error.to_string())
     }
 }
 

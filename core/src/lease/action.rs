@@ -2,7 +2,6 @@
 //! to the caller's own leases; with `sudo`, to all leases. The rules check ownership themselves,
 //! and report another token's lease in the same way as a missing one.
 
-use super::payload::payload_path;
 use crate::{
     policy::Operation,
     token::{Action, RequiredAccess},
@@ -48,6 +47,11 @@ pub enum LeaseListScope {
     Managed,
     /// All leases whose payload the caller may read.
     Readable,
+}
+
+/// Returns the policy path that controls access to the lease's payload.
+pub(super) fn payload_path(id: &LeaseId) -> String {
+    format!("sys/leases/payload/{}", id.text())
 }
 
 impl Action for GrantLease {

@@ -1,17 +1,12 @@
 //! Read-only access to lease payloads for tokens other than the owner, which requires `read` on
 //! `sys/leases/payload/<id>`. Such a token can also request these leases in lists and watches.
 
-use super::{LeaseError, LeaseInfo, ReadPayload, entry::find};
+use super::{LeaseError, LeaseInfo, ReadPayload, action::payload_path, entry::find};
 use crate::{
     policy::{Acl, Operation},
     token::{Context, Permit},
     types::{LeaseId, Secret},
 };
-
-/// Returns the policy path that controls access to the lease's payload.
-pub(super) fn payload_path(id: &LeaseId) -> String {
-    format!("sys/leases/payload/{}", id.text())
-}
 
 /// Returns whether the ACL allows reading the lease's payload.
 pub(crate) fn is_readable(acl: &Acl, id: &LeaseId) -> bool {

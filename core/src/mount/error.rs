@@ -3,6 +3,7 @@
 
 use crate::{
     barrier::BarrierError,
+    cluster_version::VersionTooLow,
     state::ReadError,
     token::{ErrorKind, TokenError},
     types::{Path, limits::MOUNTS_MAX},
@@ -95,6 +96,12 @@ impl MountError {
             },
             Self::Token(error) => error.reason(),
         }
+    }
+}
+
+impl From<VersionTooLow> for MountError {
+    fn from(error: VersionTooLow) -> Self {
+        Self::Token(TokenError::from(error))
     }
 }
 

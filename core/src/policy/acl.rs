@@ -6,9 +6,8 @@ use std::fmt;
 use std::num::NonZeroU32;
 
 use super::capability::{Capability, Operation};
-use super::decide::is_canonical;
 use super::index::HeadIndex;
-use super::pattern::Pattern;
+use super::pattern::{Pattern, is_canonical};
 use super::requirements::Requirements;
 use super::rule::{Grant, Policy, Rule};
 use super::template::Identity;

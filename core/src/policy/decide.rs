@@ -7,7 +7,8 @@ use std::fmt;
 use super::acl::Acl;
 use super::capability::{Capability, Operation};
 use super::parameters::Parameters;
-use crate::types::Ttl;
+use super::pattern::is_canonical;
+use super::wrapping::WrappingBounds;
 
 /// Proof that one operation on one path is allowed. Only [`Acl::decide`] creates one, and it cannot
 /// be copied, so code that requires a permit cannot run without authorization.
@@ -110,44 +111,6 @@ impl<'p> Decision<'p> {
     }
 }
 
-/// Bounds on the response wrapping TTL. If either is set, the response must be wrapped.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WrappingBounds {
-    /// The minimum TTL. Never zero.
-    pub min: Option<Ttl>,
-    /// The maximum TTL. Never zero.
-    pub max: Option<Ttl>,
-}
-
-impl WrappingBounds {
-    /// Returns whether the `requested` wrapping TTL is allowed. `None` means an unwrapped response.
-    pub fn allows(self, requested: Option<Ttl>) -> bool {
-        match requested {
-            None => self.min.is_none() && self.max.is_none(),
-            // If `min` exceeds `max`, no TTL is allowed.
-            Some(ttl) => {
-                self.min.is_none_or(|min| ttl >= min) && self.max.is_none_or(|max| ttl <= max)
-            }
-        }
-    }
-
-    pub(super) fn is_contradictory(self) -> bool {
-        matches!((self.min, self.max), (Some(min), Some(max)) if max < min)
-    }
-
-    /// Takes the shorter minimum and the shorter maximum.
-    pub(super) fn merge(self, other: Self) -> Self {
-        let shorter = |a: Option<Ttl>, b: Option<Ttl>| match (a, b) {
-            (Some(a), Some(b)) => Some(a.min(b)),
-            (one, None) | (None, one) => one,
-        };
-        Self {
-            min: shorter(self.min, other.min),
-            max: shorter(self.max, other.max),
-        }
-    }
-}
-
 impl Acl {
     /// Evaluates one request.
     ///
@@ -208,15 +171,4 @@ impl Acl {
         }
         permit(sudo, grant.wrapping)
     }
-}
-
-/// Returns whether `path` is canonical: valid as a [`crate::types::Path`], except that it may have
-/// any length and one trailing slash.
-pub(super) fn is_canonical(path: &str) -> bool {
-    let segments = path.strip_suffix('/').unwrap_or(path);
-    let is_valid = |segment: &str| !matches!(segment, "" | "." | "..");
-    // Fast path: in UTF-8, non-ASCII control characters start with 0xc2, and most paths have none.
-    let maybe_control = |byte: u8| byte < 0x20 || byte == 0x7f || byte == 0xc2;
-    segments.split('/').all(is_valid)
-        && (!path.bytes().any(maybe_control) || !path.chars().any(char::is_control))
 }

@@ -39,6 +39,7 @@ mod pattern;
 mod requirements;
 mod rule;
 mod template;
+mod wrapping;
 
 #[cfg(test)]
 mod tests;
@@ -47,7 +48,7 @@ pub use acl::{Acl, ListRules};
 pub use acl_cache::{AclCache, exists, policy_key};
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};
-pub use decide::{Decision, DenyReason, Permit, WrappingBounds};
+pub use decide::{Decision, DenyReason, Permit};
 pub use error::{PolicyError, PolicyErrorKind};
 pub use explain::DecidingRule;
 pub use manage::{
@@ -58,3 +59,4 @@ pub use parameters::{Normalization, Number, Parameters, RequestParameters, Value
 pub use parse::{decode_base64, fmt, parse, parse_base64};
 pub use rule::Policy;
 pub use template::{Alias, Group, Identity};
+pub use wrapping::WrappingBounds;

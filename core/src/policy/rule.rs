@@ -4,9 +4,9 @@ use std::fmt;
 
 use super::capability::{Capability, CapabilitySet};
 use super::constraints::Constraints;
-use super::decide::WrappingBounds;
 use super::requirements::Requirements;
 use super::template::PathTemplate;
+use super::wrapping::WrappingBounds;
 use crate::types::{PolicyName, UnixMillis};
 
 /// A parsed policy, or the built-in `root` policy.

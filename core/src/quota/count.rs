@@ -1,14 +1,12 @@
 //! Enforces lease count quotas.
 //!
 //! Creating a lease or token requires [admission](admit_lease) by every quota that covers its path.
-//! A transaction accumulates a [`Tally`] of what it creates and removes, and [`apply_tally`]
+//! A transaction accumulates a `Tally` of what it creates and removes, and [`apply_tally`]
 //! converts that into counter updates once, at the end.
 //!
 //! Creations and removals use separate counters, and a grant does not add the removal counter to
 //! its read set. That counter only grows, so a stale value can reject too early but never exceed
 //! the quota. Grants under one quota therefore conflict with each other, but not with removals.
-
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -16,9 +14,8 @@ use crate::{
     barrier::{BarrierError, NameChain, TokenHash},
     random::Random,
     state::{
-        Credentials, LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord,
-        LeaseQuotaRemovals, LeaseQuotas, Leases, QuotaScan, ReadError, Row, Tokens, Txn, View,
-        key_of, strip,
+        CountedPath, Credentials, LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord,
+        LeaseQuotaRemovals, LeaseQuotas, QuotaScan, ReadError, Row, Tokens, Txn, View, strip,
     },
     types::Path,
 };
@@ -49,61 +46,6 @@ pub enum LeaseCountError {
     /// A counter could not be encrypted.
     #[error(transparent)]
     Seal(#[from] BarrierError),
-}
-
-/// The leases and tokens that a transaction creates and removes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
-    added: Vec<NameChain>,
-    /// Keyed by storage key, so a record that is removed twice in one transaction counts once.
-    removed: BTreeMap<Bytes, RemovedRecord>,
-}
-
-/// A removed record's path and creation revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct RemovedRecord {
-    location: CountedPath,
-    created: u64,
-}
-
-/// The path under which a record is counted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum CountedPath {
-    Chain(NameChain),
-    /// A plaintext path, which is hashed only if a quota exists.
-    Path(Path),
-}
-
-impl Tally {
-    /// Records the removal of a lease that was granted at revision `created`.
-    pub(crate) fn record_lease_removal(&mut self, key: &NameChain, created: u64) {
-        let location = CountedPath::Chain(key.clone());
-        self.removed
-            .insert(key_of::<Leases>(key), RemovedRecord { location, created });
-    }
-
-    /// Records that an external service revoked a credential whose lease was granted at revision
-    /// `created`. The credential counts against quotas until then.
-    pub(crate) fn record_credential_removal(&mut self, key: &NameChain, created: u64) {
-        let location = CountedPath::Chain(key.clone());
-        self.removed.insert(
-            key_of::<Credentials>(key),
-            RemovedRecord { location, created },
-        );
-    }
-
-    /// Records the removal of a token that `path` issued at revision `created`.
-    fn record_token_removal(&mut self, hash: &TokenHash, path: Path, created: u64) {
-        let location = CountedPath::Path(path);
-        self.removed
-            .insert(key_of::<Tokens>(hash), RemovedRecord { location, created });
-    }
-
-    /// Merges the tally of a later part of the transaction.
-    pub(crate) fn append(&mut self, other: Self) {
-        self.added.extend(other.added);
-        self.removed.extend(other.removed);
-    }
 }
 
 /// Returns the path under which a token with this source path counts, or `None` if it is exempt.

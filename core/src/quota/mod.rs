@@ -18,7 +18,7 @@ pub use action::{
     ReadQuotaConfig, ReadRateLimit, WriteLeaseCount, WriteQuotaConfig, WriteRateLimit,
 };
 pub use count::{LeaseCountError, LeaseQuotaExceeded, apply_tally};
-pub(crate) use count::{Tally, admit_lease, admit_token, tally_token_removal};
+pub(crate) use count::{admit_lease, admit_token, tally_token_removal};
 pub use error::QuotaError;
 pub use initial_scan::count_existing;
 pub use lease_count::{

@@ -4,7 +4,7 @@ use std::error::Error;
 
 use bytes::Bytes;
 
-use crate::cluster_version::ClusterVersion;
+use crate::types::ClusterVersion;
 
 /// A raw stored record.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Event, EventKind, EventSubject, Events, Row, TAG, Table, key_of};
+use super::{Event, EventKind, EventSubject, Events, Row, TAG, Table, Tally, key_of};
 use crate::{
     barrier::{Barrier, BarrierError},
-    quota::Tally,
     random::Random,
 };
 

@@ -2,6 +2,7 @@
 //! holders can rely on it. "Never" and "none" are enum variants, not sentinel integers.
 
 mod cidr;
+mod cluster_version;
 mod display_name;
 mod lease_id;
 pub mod limits;
@@ -16,6 +17,7 @@ mod token_id;
 mod uuid;
 
 pub use cidr::{CidrError, Cidrs};
+pub use cluster_version::ClusterVersion;
 pub use display_name::DisplayName;
 pub use lease_id::{LeaseId, LeaseIdError};
 pub use meta::{Meta, MetaError};

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::reference::{Model, granted, to_hcl};
 use super::*;
-use crate::policy::decide::is_canonical;
+use crate::policy::pattern::is_canonical;
 use crate::types::{Path, PolicyName};
 
 /// Segments of the request paths. Every path of up to four segments is tested, with and without a

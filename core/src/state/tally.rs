@@ -1,0 +1,66 @@
+//! A transaction's count of created and removed leases and tokens, for lease count quotas.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{Credentials, Leases, Tokens, key_of};
+use crate::{
+    barrier::{NameChain, TokenHash},
+    types::Path,
+};
+
+/// The leases and tokens that a transaction creates and removes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub(crate) added: Vec<NameChain>,
+    /// Keyed by storage key, so a record that is removed twice in one transaction counts once.
+    pub(crate) removed: BTreeMap<Bytes, RemovedRecord>,
+}
+
+/// A removed record's path and creation revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RemovedRecord {
+    pub(crate) location: CountedPath,
+    pub(crate) created: u64,
+}
+
+/// The path under which a record is counted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum CountedPath {
+    Chain(NameChain),
+    /// A plaintext path, which is hashed only if a quota exists.
+    Path(Path),
+}
+
+impl Tally {
+    /// Records the removal of a lease that was granted at revision `created`.
+    pub(crate) fn record_lease_removal(&mut self, key: &NameChain, created: u64) {
+        let location = CountedPath::Chain(key.clone());
+        self.removed
+            .insert(key_of::<Leases>(key), RemovedRecord { location, created });
+    }
+
+    /// Records that an external service revoked a credential whose lease was granted at revision
+    /// `created`. The credential counts against quotas until then.
+    pub(crate) fn record_credential_removal(&mut self, key: &NameChain, created: u64) {
+        let location = CountedPath::Chain(key.clone());
+        self.removed.insert(
+            key_of::<Credentials>(key),
+            RemovedRecord { location, created },
+        );
+    }
+
+    /// Records the removal of a token that `path` issued at revision `created`.
+    pub(crate) fn record_token_removal(&mut self, hash: &TokenHash, path: Path, created: u64) {
+        let location = CountedPath::Path(path);
+        self.removed
+            .insert(key_of::<Tokens>(hash), RemovedRecord { location, created });
+    }
+
+    /// Merges the tally of a later part of the transaction.
+    pub(crate) fn append(&mut self, other: Self) {
+        self.added.extend(other.added);
+        self.removed.extend(other.removed);
+    }
+}

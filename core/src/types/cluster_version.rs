@@ -1,0 +1,27 @@
+//! Cluster version numbers. [`crate::cluster_version`] checks them against the stored state.
+
+use std::fmt;
+
+/// A cluster version. `docs/internals/storage-format.md` lists what each one adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClusterVersion(pub(crate) u32);
+
+impl ClusterVersion {
+    /// The baseline: every release from before cluster versions were introduced.
+    pub const V1: Self = Self(1);
+    /// The first version that an operator has to enable.
+    pub const V2: Self = Self(2);
+    /// The highest version that this build supports. New clusters start at it.
+    pub const CURRENT: Self = Self::V2;
+
+    /// Returns the version as a number.
+    pub const fn get(self) -> u32 {
+        self.0
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
