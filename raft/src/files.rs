@@ -1,5 +1,5 @@
-//! Small durable file operations that every part of the data folder needs: private
-//! directories, atomic replacement, directory fsyncs. Never knows what the files hold.
+//! Durable file operations for the data directory: private directories, atomic replacement and
+//! directory fsyncs. Nothing here interprets the contents of a file.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
@@ -9,20 +9,27 @@ use std::{
     thread::JoinHandle,
 };
 
-use crate::node::DiskSpace;
-
-/// Mode of every directory that we create: nobody else looks in.
+/// The mode of new directories: accessible only to the owner.
 const DIR_MODE: u32 = 0o700;
-/// The rights of everyone else.
+/// The permission bits of the group and of other users.
 const OTHERS: u32 = 0o077;
-/// Anyone may write.
+/// The world-writable bit.
 const ANYONE_WRITES: u32 = 0o002;
-/// Only the owner of a name may remove or replace it.
+/// The sticky bit: only a file's owner may remove or replace it.
 const STICKY: u32 = 0o1000;
-/// Mode of every file that we create.
+/// The mode of new files.
 const FILE_MODE: u32 = 0o600;
 
-/// The room on the file system of a path. May block.
+/// Space on the data directory's file system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Bytes available to this node.
+    pub free: u64,
+    /// Total size in bytes.
+    pub total: u64,
+}
+
+/// Returns the space on a path's file system. May block.
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let stat = rustix::fs::statvfs(path)?;
     Ok(DiskSpace {
@@ -31,10 +38,9 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     })
 }
 
-/// Makes a directory and its parents, private, and durable in their parents. From one that
-/// exists the rights of others are taken away. Where that fails (a mounted volume may belong
-/// to someone else) a warning says so: every file in it is private anyway. One in which anyone
-/// may replace our files by others is an error.
+/// Durably creates a private directory and its parents, or makes an existing directory private.
+/// If its mode cannot be changed (a mounted volume may have another owner), this only logs a
+/// warning, because every file in it is private. It fails if any user could replace those files.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         let mode = fs::metadata(path)?.permissions().mode();
@@ -67,12 +73,12 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Whether a folder of this mode lets every user of the machine take our files' places.
+/// Returns whether any local user can replace the files in a directory with this mode.
 fn anyone_may_replace(mode: u32) -> bool {
     mode & ANYONE_WRITES != 0 && mode & STICKY == 0
 }
 
-/// Opens a new, private file for writing; one that exists is an error.
+/// Creates a private file for reading and writing. Fails if it exists.
 pub fn create_private_file(path: &Path) -> io::Result<File> {
     OpenOptions::new()
         .write(true)
@@ -95,11 +101,10 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Replaces a file with new content: a crash leaves the old content or the new. Durable
-/// when it returns.
+/// Replaces a file atomically and durably: a crash leaves either the old content or the new.
 pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let staged = path.with_extension("new");
-    // What a crash may have left.
+    // A crash may have left a staged file.
     remove_file_if_there(&staged)?;
     let mut file = create_private_file(&staged)?;
     file.write_all(content)?;
@@ -108,7 +113,7 @@ pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Removes a file; none there is fine.
+/// Removes a file, if it exists.
 pub fn remove_file_if_there(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -116,7 +121,7 @@ pub fn remove_file_if_there(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a directory with all that it holds; none there is fine.
+/// Removes a directory and its contents, if it exists.
 pub fn remove_dir_if_there(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -138,7 +143,8 @@ pub fn clean_up_in_background(
     spawned.map_err(report).ok()
 }
 
-/// Names in a directory, sorted; names that aren't UTF-8 are none of ours and left out.
+/// Returns the sorted names in a directory. Skips names that are not UTF-8, which this crate never
+/// creates.
 pub fn names_in(path: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(path)? {
@@ -150,8 +156,8 @@ pub fn names_in(path: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// A file's second name in another directory, or a copy where the file system can't link.
-/// The copy is durable; a linked file was so before.
+/// Hard-links a file, or copies it if the file system cannot link. A copy is made durable; a linked
+/// file already was.
 pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Ok(()) => Ok(()),
@@ -159,7 +165,7 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// A private, durable copy of a file.
+/// Creates a private, durable copy of a file.
 pub fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
     let mut source = File::open(from)?;
     let mut target = create_private_file(to)?;

@@ -48,8 +48,9 @@ pub use self::{
     membership::RemoveError,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, VerifiedBackup},
-    status::{DiskSpace, MemberStatus, NodeStatus, SAMPLE_AGE_MAX},
+    status::{MemberStatus, NodeStatus, SAMPLE_AGE_MAX},
 };
+pub use crate::files::DiskSpace;
 use crate::{
     batch::{Sequencer, SharedProposedCounts},
     clock::{ClusterClock, WallClock},

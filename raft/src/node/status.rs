@@ -12,16 +12,10 @@ use super::{Core, Node, Quorum, background::POLL_EVERY, cluster_version::announc
 use crate::batch::{self, ProposedCounts};
 use crate::files;
 use crate::limits::CLUSTER_VERSION;
-use crate::types::{Member, NodeId, Revision};
-
-/// Space on the data directory's file system.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DiskSpace {
-    /// Bytes available to this node.
-    pub free: u64,
-    /// Total size in bytes.
-    pub total: u64,
-}
+use crate::{
+    files::DiskSpace,
+    types::{Member, NodeId, Revision},
+};
 
 /// A peer's most recent status response.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::lock;
+use super::lock::lock;
 use crate::limits::{NODE_ADDRESS_BYTES_MAX, PEER_ADDRESSES_MAX};
 
 /// A shared handle to the candidate addresses for each key (DER SubjectPublicKeyInfo).

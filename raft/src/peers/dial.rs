@@ -15,8 +15,21 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use super::{Lane, book::AddressBook};
+use super::book::AddressBook;
 use crate::{limits, tls};
+
+/// A class of peer traffic. Each class has its own connection, to avoid head-of-line blocking.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Lane {
+    /// Heartbeats, votes and other small calls.
+    Calls,
+    /// Client requests that a standby forwards.
+    Forward,
+    /// Log replication.
+    Log,
+    /// Snapshots.
+    Snapshot,
+}
 
 /// The URI authority of every peer request. The connector chooses the real address.
 const ORIGIN: &str = "http://tenure-peer";

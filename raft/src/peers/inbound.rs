@@ -14,7 +14,7 @@ use tenure_admission::ClientNetwork;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
-use super::lock;
+use super::lock::lock;
 use crate::{limits, types::NodeId};
 
 /// Disconnect events buffered for a slow subscriber before it misses some.

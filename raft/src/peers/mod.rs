@@ -5,7 +5,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fmt, io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -25,6 +25,7 @@ use crate::{
 mod book;
 mod dial;
 mod inbound;
+mod lock;
 mod progress;
 mod refresh;
 mod stamp;
@@ -33,8 +34,9 @@ mod trust;
 use book::AddressBook;
 pub(crate) use book::is_valid_name_or_address;
 use dial::DialTarget;
-pub(crate) use dial::configure_socket;
+pub(crate) use dial::{Lane, configure_socket};
 pub(crate) use inbound::{Admission, Inbound, InboundSlot};
+use lock::lock;
 pub(crate) use progress::Progress;
 pub(crate) use refresh::refresh_on_rejections;
 pub use stamp::Stamp;
@@ -74,19 +76,6 @@ pub enum JoinPin {
     Unpinned,
 }
 
-/// A class of peer traffic. Each class has its own connection, to avoid head-of-line blocking.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Lane {
-    /// Heartbeats, votes and other small calls.
-    Calls,
-    /// Client requests that a standby forwards.
-    Forward,
-    /// Log replication.
-    Log,
-    /// Snapshots.
-    Snapshot,
-}
-
 /// A shared handle to the members, their keys and the connections.
 #[derive(Clone)]
 pub struct Peers {
@@ -118,11 +107,6 @@ impl fmt::Debug for Peers {
             .entries(self.shared.trust.load().members.keys())
             .finish()
     }
-}
-
-/// Ignores poisoning: code that holds these locks cannot panic midway.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Peers {

@@ -14,7 +14,7 @@ use std::{
 
 use tenure_proto::internal::FollowerState;
 
-use super::lock;
+use super::lock::lock;
 use crate::types::{LogId, NodeId, Vote};
 
 /// What this node knows about its followers, and the bytes that it has received as a follower.
