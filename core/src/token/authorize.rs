@@ -83,7 +83,8 @@ pub fn authorize_with<'a, A: Action>(
     let submitted = constrained_parameters(submitted, &acl);
     let (reason, sudo) = evaluate(&acl, &access, &submitted, context.wrap_ttl);
     if let Some(reason) = reason {
-        let denial = Denial::new(&acl, &access, &submitted, &caller, reason, sudo);
+        let accessor = caller.entry().record().accessor.clone();
+        let denial = Denial::new(&acl, &access, &submitted, accessor, reason, sudo);
         return Err(TokenError::NotGranted(Box::new(denial)));
     }
     drop(access);

@@ -7,8 +7,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Context, TokenEntry, TokenError,
-    entry::{ValidAncestry, find_by_hash},
-    path_revocation::is_revoked_by_path,
+    entry::{ValidAncestry, find_by_hash, is_revoked_by_path},
 };
 use crate::{
     barrier::{BATCH_OVERHEAD_BYTES, TokenHash},

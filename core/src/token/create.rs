@@ -12,7 +12,8 @@ pub(super) use self::effective::{initial_ttl, resolve_token_type};
 
 use super::{
     Context, Create, CreatePath, MissingPrivilege, Permit, Plan, TokenEntry, TokenError, TokenInfo,
-    TokenPrecondition, batch, role_policies, token_lease::key_of_token_lease,
+    TokenPrecondition, TokenType, batch, entry::ROOT_PATH, role_policies,
+    token_lease::key_of_token_lease,
 };
 use crate::{
     barrier::TokenHash,
@@ -27,19 +28,6 @@ use crate::{
         limits::{DISPLAY_NAME_BYTES_MAX, TOKEN_ANCESTORS_MAX},
     },
 };
-
-/// The source path of root tokens from init and generate-root. No request can use this path.
-pub(super) const ROOT_PATH: &str = "auth/token/root";
-
-/// The type of a token.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TokenType {
-    /// A stored token that can be renewed and revoked.
-    #[default]
-    Service,
-    /// A self-contained, encrypted token that is not stored.
-    Batch,
-}
 
 /// Parameters for creating a token.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 
 use std::{borrow::Cow, fmt};
 
-use super::{CallerToken, RequiredAccess};
+use super::RequiredAccess;
 use crate::{
     policy::{Acl, DecidingRule, DenyReason, Operation, Parameters},
     types::{Accessor, PolicyName, TokenId, limits::DENIAL_PART_BYTES_MAX},
@@ -42,7 +42,7 @@ impl Denial {
         acl: &Acl,
         access: &RequiredAccess<'_>,
         parameters: &Parameters<'_>,
-        caller: &CallerToken,
+        accessor: Option<Accessor>,
         refusal: DenyReason,
         sudo: bool,
     ) -> Self {
@@ -61,7 +61,7 @@ impl Denial {
             },
             path: access.path.clone().into_owned(),
             operation: access.operation,
-            accessor: caller.entry().record().accessor.clone(),
+            accessor,
             refusal,
             rule,
         }

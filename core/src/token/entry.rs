@@ -3,14 +3,29 @@
 
 use std::sync::Arc;
 
-use super::{Context, TokenError, TokenType, batch, path_revocation::is_revoked_by_path};
+use super::{Context, TokenError, batch};
 use crate::{
     barrier::TokenHash,
     identity,
     policy::Acl,
-    state::{EntityRecord, ReadError, Row, TokenRecord, Tokens, Tombstones, ViewId},
+    state::{
+        EntityRecord, ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones, ViewId,
+    },
     types::{Accessor, PolicyName, PolicySet, TokenId, UnixMillis},
 };
+
+/// The source path of root tokens from init and generate-root. No request can use this path.
+pub(super) const ROOT_PATH: &str = "auth/token/root";
+
+/// The type of a token.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TokenType {
+    /// A stored token that can be renewed and revoked.
+    #[default]
+    Service,
+    /// A self-contained, encrypted token that is not stored.
+    Batch,
+}
 
 /// A token that has been checked to be valid.
 #[derive(Clone, Debug)]
@@ -329,4 +344,31 @@ fn validate_ancestors(
         parent = row.value.accessor;
     }
     Ok(Some(ValidAncestry { parent }))
+}
+
+/// Returns whether a path tombstone revokes a token issued at `path` at revision `created`. The
+/// tombstone keys enter the read set. Root tokens from init and generate-root are exempt, so that
+/// operators keep access after revoking everyone else.
+pub(super) fn is_revoked_by_path(
+    context: Context<'_>,
+    path: &str,
+    created: u64,
+) -> Result<bool, ReadError> {
+    if path == ROOT_PATH {
+        return Ok(false);
+    }
+    let view = context.view;
+    // A token newer than the latest path revocation needs no lookups.
+    let may_be_revoked = context.revocations.may_revoke_by_path(created);
+    for chain in view.barrier().name_chain(path.split('/')).prefixes() {
+        // Depend only on these rows, so that revocations of other paths cause no conflict.
+        view.depend_on::<TokenPathTombstones>(&chain);
+        if may_be_revoked {
+            let tombstone = view.peek_revision::<TokenPathTombstones>(&chain)?;
+            if tombstone.is_some_and(|at| created <= at) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }

@@ -11,7 +11,7 @@
 
 use super::{
     Context, Plan, TokenEntry, TokenError,
-    create::ROOT_PATH,
+    entry::ROOT_PATH,
     revoke::{emit_termination, revoke_tree},
 };
 use crate::{
@@ -19,8 +19,8 @@ use crate::{
     lease,
     random::Random,
     state::{
-        CleanupQueue, CleanupTask, EventKind, ReadError, Row, TokenLeases, TokenPathTombstones,
-        Tokens, Tombstones, Txn, key_of, range_of, successor,
+        CleanupQueue, CleanupTask, EventKind, Row, TokenLeases, TokenPathTombstones, Tokens,
+        Tombstones, Txn, key_of, range_of, successor,
     },
     types::{
         Path, UnixMillis,
@@ -34,33 +34,6 @@ const AUTH: &str = "auth";
 /// Returns whether tokens can be issued under a path.
 pub(crate) fn issues_tokens(path: &Path) -> bool {
     path.segments().next() == Some(AUTH)
-}
-
-/// Returns whether a path tombstone revokes a token issued at `path` at revision `created`. The
-/// tombstone keys enter the read set. Root tokens from init and generate-root are exempt, so that
-/// operators keep access after revoking everyone else.
-pub(super) fn is_revoked_by_path(
-    context: Context<'_>,
-    path: &str,
-    created: u64,
-) -> Result<bool, ReadError> {
-    if path == ROOT_PATH {
-        return Ok(false);
-    }
-    let view = context.view;
-    // A token newer than the latest path revocation needs no lookups.
-    let may_be_revoked = context.revocations.may_revoke_by_path(created);
-    for chain in view.barrier().name_chain(path.split('/')).prefixes() {
-        // Depend only on these rows, so that revocations of other paths cause no conflict.
-        view.depend_on::<TokenPathTombstones>(&chain);
-        if may_be_revoked {
-            let tombstone = view.peek_revision::<TokenPathTombstones>(&chain)?;
-            if tombstone.is_some_and(|at| created <= at) {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
 }
 
 /// Adds the revocation of all tokens issued under `path` to a transaction.
