@@ -1,12 +1,16 @@
 //! The Raft log and vote, stored in their own RocksDB database with a marker file next to it. One
 //! thread does all fsyncs. An append or vote is never acknowledged before its fsync.
 //!
+//! - [`inner`]: the state that the handles and the sync thread share.
+//! - [`keys`]: the keys of the database.
 //! - [`memory`]: in-memory metadata and the cache of recent entries.
 //! - [`sync`]: the thread that fsyncs and notifies waiters.
 //! - [`open`]: opens the log and detects lost data.
 //! - [`sizes`]: tracks entry sizes, for purging by size.
 //! - [`reader`]: reads for replication and apply.
 
+mod inner;
+mod keys;
 mod memory;
 mod open;
 mod reader;
@@ -17,92 +21,21 @@ mod tests;
 
 use std::{
     io,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-        mpsc,
-    },
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering, mpsc},
     thread::JoinHandle,
     time::{Duration, Instant},
 };
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
-use rocksdb::{DB, WriteBatch};
+use rocksdb::WriteBatch;
 use tokio::sync::oneshot;
 
-use self::{memory::LogCache, sync::Job};
+use self::{inner::Inner, sync::Job};
 pub use self::{open::LogError, reader::LogReader};
 use crate::{
     codec, rocks,
     types::{Entry, LogId, TypeConfig, Vote},
 };
-
-/// Keys of the log database. Each starts with a tag byte.
-mod keys {
-    /// The database's format version, as a big-endian `u32`.
-    pub const FORMAT: &[u8] = b"\x00format";
-    /// An encoded `Vote`.
-    pub const VOTE: &[u8] = b"\x00vote";
-    /// The last `LogId` known to be committed. Writing it does not trigger an fsync.
-    pub const COMMITTED: &[u8] = b"\x00committed";
-    /// The last purged `LogId`.
-    pub const PURGED: &[u8] = b"\x00purged";
-    /// Sorts after every entry key.
-    pub const ENTRIES_END: &[u8] = b"\x02";
-    const ENTRY: u8 = 1;
-
-    /// Returns the key of a `LogEntry`. These keys sort by index.
-    pub fn entry(index: u64) -> [u8; 9] {
-        let mut key = [ENTRY; 9];
-        key[1..].copy_from_slice(&index.to_be_bytes());
-        key
-    }
-
-    /// Returns the index in an entry key, or `None` for any other key.
-    pub fn parse_index(key: &[u8]) -> Option<u64> {
-        let index = key.strip_prefix(&[ENTRY])?;
-        Some(u64::from_be_bytes(index.try_into().ok()?))
-    }
-}
-
-/// State shared by the handles and the sync thread.
-struct Inner {
-    db: DB,
-    memory: Mutex<LogCache>,
-    /// Bytes appended since the last [`LogStore::reset_bytes`].
-    bytes: AtomicU64,
-    watch: sync::SyncTimer,
-}
-
-impl Inner {
-    /// Deletes the entries up to `upto`, without an fsync. Returns whether that moved the end of the
-    /// log, or `None` if they were purged before.
-    fn delete_prefix(&self, upto: LogId) -> io::Result<Option<bool>> {
-        fail::fail_point!("purge::before");
-        let mut batch = WriteBatch::default();
-        let purged = prost::Message::encode_to_vec(&codec::log_id_to_proto(&upto));
-        batch.put(keys::PURGED, purged);
-        batch.delete_range(keys::entry(0), keys::entry(upto.index().saturating_add(1)));
-        let mut memory = self.memory();
-        if memory
-            .purged
-            .is_some_and(|purged| purged.index() >= upto.index())
-        {
-            return Ok(None);
-        }
-        self.db
-            .write_opt(batch, &rocks::log_write())
-            .map_err(io::Error::other)?;
-        let beyond_end = memory.last.is_none_or(|last| last.index() < upto.index());
-        memory.purge(upto);
-        Ok(Some(beyond_end))
-    }
-
-    fn memory(&self) -> MutexGuard<'_, LogCache> {
-        // Code that holds this lock cannot panic midway, so poisoning can be ignored.
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// A handle to the sync thread. The thread exits when this is stopped or dropped.
 struct SyncHandle {

@@ -12,9 +12,7 @@ use tenure_proto::internal;
 use thiserror::Error;
 
 use super::{
-    Inner, LogStore, SyncHandle, keys,
-    memory::LogCache,
-    sync::{SyncThread, SyncTimer},
+    Inner, LogStore, SyncHandle, inner::SyncTimer, keys, memory::LogCache, sync::SyncThread,
 };
 use crate::{
     codec::{self, CodecError},

@@ -6,8 +6,8 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError, mpsc},
-    time::{Duration, Instant},
+    sync::{Arc, mpsc},
+    time::Instant,
 };
 
 use openraft::storage::IOFlushed;
@@ -62,23 +62,6 @@ impl Job {
             }
             Self::Stop => {}
         }
-    }
-}
-
-/// Tracks when the current fsync started.
-#[derive(Default)]
-pub(super) struct SyncTimer(Mutex<Option<Instant>>);
-
-impl SyncTimer {
-    pub fn pending_for(&self) -> Duration {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .map_or(Duration::ZERO, |since| since.elapsed())
-    }
-
-    fn set(&self, since: Option<Instant>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = since;
     }
 }
 

@@ -1,0 +1,87 @@
+//! What the peer port's services work with: the caller's identity, and the node's handler.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use openraft::Raft;
+use tenure_admission::ClientNetwork;
+use tenure_proto::internal::{
+    ChallengeResponse, FollowerState, HandOverRequest, HandOverResponse, JoinRequest, JoinResponse,
+    PeerStatusResponse, ReadIndexResponse,
+};
+use tonic::{Status, async_trait};
+
+use crate::{
+    state::StateMachine,
+    types::{LogId, NodeId, TypeConfig},
+};
+
+/// A handle to Tenure's openraft instance.
+pub type RaftHandle = Raft<TypeConfig, StateMachine>;
+
+/// The calling member. Added to the extensions of every request from a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerIdentity {
+    /// The member whose key authenticated the connection.
+    pub node_id: NodeId,
+}
+
+/// The key that authenticated the connection. Added to the extensions of every request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerKey(
+    /// DER SubjectPublicKeyInfo.
+    pub Bytes,
+);
+
+/// The remote end of a connection, member or not. Added to the extensions of every request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PeerCaller {
+    /// Its authenticated key.
+    pub(crate) key: PeerKey,
+    /// Its source network.
+    pub(crate) from: ClientNetwork,
+}
+
+/// The node's interface to the peer port's services.
+#[async_trait]
+pub trait PeerHandler: Send + Sync + 'static {
+    /// Returns the Raft handle, once the node belongs to a cluster.
+    fn raft(&self) -> Option<RaftHandle>;
+    /// Returns the data directory, in which incoming snapshots are staged.
+    fn data_dir(&self) -> &Path;
+    /// Returns the cluster ID, once the node belongs to a cluster.
+    fn cluster_id(&self) -> Option<[u8; 16]>;
+    /// Returns whether this node may vote. It may not for one lease period after starting: a
+    /// restart forgets the lease that it promised, so it must not elect another leader until that
+    /// lease has expired.
+    fn votes_allowed(&self) -> bool;
+    /// Returns whether this node leads and a quorum has acknowledged it within its lease, which
+    /// makes its membership authoritative.
+    fn leads_quorum(&self) -> bool;
+    /// Returns what this node reports to its leader with each append response.
+    fn follower_state(&self) -> FollowerState;
+    /// Returns whether an fsync of the log is overdue.
+    fn disk_stalled(&self) -> bool;
+    /// Called when the log lacks an entry that this node has acknowledged to its current leader.
+    fn log_reverted(&self, acknowledged: LogId);
+    /// Returns a quorum-confirmed index that covers every write acknowledged so far.
+    async fn read_index(&self) -> Result<ReadIndexResponse, Status>;
+    /// Returns the node's status.
+    async fn status(&self) -> PeerStatusResponse;
+    /// Handles a member's request to transfer leadership to it.
+    async fn hand_over(
+        &self,
+        from: NodeId,
+        request: HandOverRequest,
+    ) -> Result<HandOverResponse, Status>;
+    /// Returns a join challenge for the node that holds `peer_key`.
+    async fn challenge(&self, peer_key: Bytes) -> Result<ChallengeResponse, Status>;
+    /// Handles a join request from the holder of `peer_key`. If member `from_member` forwarded it,
+    /// the joining node's key is in the request.
+    async fn join(
+        &self,
+        peer_key: Bytes,
+        from_member: Option<NodeId>,
+        request: JoinRequest,
+    ) -> Result<JoinResponse, Status>;
+}
