@@ -48,7 +48,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
             && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(DIR_MODE))
         {
             if anyone_may_replace(mode) {
-                let reason = "anyone may replace the files in this folder, which is not ours";
+                let reason = "the directory is world-writable and its permissions cannot be changed; make Tenure's user its owner";
                 return Err(io::Error::new(
                     io::ErrorKind::PermissionDenied,
                     format!("{}: {reason} ({error})", path.display()),
@@ -56,7 +56,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
             }
             tracing::warn!(
                 dir = %path.display(), %error,
-                "the folder is open to other users and can't be closed to them"
+                "the directory is accessible to other users, and its permissions cannot be changed"
             );
         }
         return Ok(());
