@@ -11,8 +11,8 @@ use tenure_core::{
 use crate::{
     aws::AwsUserRevocation,
     backend::Backend,
+    database::{DatabaseOutcome, DatabaseServer, DatabaseUserRevocation},
     external_call::{ExternalCall, ExternalCalls, ExternalResult},
-    postgres::{PostgresOutcome, PostgresServer, PostgresUserRevocation},
     refusals::UNREACHABLE,
     request::Scope,
     secrets::{aws, database},
@@ -20,8 +20,8 @@ use crate::{
 
 /// Describes how to revoke an external credential.
 pub enum CredentialRevocation {
-    /// A PostgreSQL user.
-    Postgres(PostgresServer, PostgresUserRevocation),
+    /// A database user.
+    Database(DatabaseServer, DatabaseUserRevocation),
     /// An IAM user.
     Aws(AwsUserRevocation),
 }
@@ -40,11 +40,11 @@ static ISSUERS: &[CredentialIssuer] = &[
         backend: &database::BACKEND,
         renew: |scope, record, ttl| {
             let call = database::renew(scope, record, ttl)?;
-            Ok(Some(ExternalCall::Postgres(Box::new(call))))
+            Ok(Some(ExternalCall::Database(Box::new(call))))
         },
         revocation: |scope, record| {
             let (server, user) = database::revocation(scope, record)?;
-            Ok(CredentialRevocation::Postgres(server, user))
+            Ok(CredentialRevocation::Database(server, user))
         },
     },
     CredentialIssuer {
@@ -73,11 +73,11 @@ pub fn renew_credential(
         return Ok(());
     };
     match calls.call(external_call)? {
-        ExternalResult::Postgres(PostgresOutcome::Done) => Ok(()),
-        ExternalResult::Postgres(PostgresOutcome::Refused(problem)) => {
+        ExternalResult::Database(DatabaseOutcome::Done) => Ok(()),
+        ExternalResult::Database(DatabaseOutcome::Refused(problem)) => {
             Err(external_rejection(problem))
         }
-        ExternalResult::Postgres(PostgresOutcome::Unreachable(problem)) => {
+        ExternalResult::Database(DatabaseOutcome::Unreachable(problem)) => {
             Err(external_unreachable(problem))
         }
         _ => Err(UNREACHABLE),
@@ -106,7 +106,7 @@ pub fn connections(
     context: Context<'_>,
     mount: MountId,
     after: Option<BackendKey>,
-) -> Result<(Vec<PostgresServer>, Option<BackendKey>), RequestError> {
+) -> Result<(Vec<DatabaseServer>, Option<BackendKey>), RequestError> {
     let found = with_mount_scope(context, mount, |scope| database::servers(scope, after))?;
     found.unwrap_or_else(|| Ok((Vec::new(), None)))
 }

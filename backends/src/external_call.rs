@@ -13,10 +13,10 @@ use zeroize::Zeroizing;
 
 use crate::{
     aws::{AwsCall, AwsOutcome},
+    database::{DatabaseCall, DatabaseOutcome},
     follow_up::FollowUp,
     intent::IntentRecord,
     lockout::{FailedLogins, LoginAttempt},
-    postgres::{PostgresCall, PostgresOutcome},
 };
 
 /// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.
@@ -39,8 +39,8 @@ pub enum ExternalCall {
     },
     /// An HTTPS request to an external system.
     Https(HttpsRequest),
-    /// A PostgreSQL call. Runs only on the active node.
-    Postgres(Box<PostgresCall>),
+    /// A database call. Runs only on the active node.
+    Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
     ServiceAccount,
     /// An AWS call. Runs only on the active node.
@@ -55,14 +55,14 @@ impl ExternalCall {
     pub fn is_for_active_node(&self) -> bool {
         matches!(
             self,
-            Self::Postgres(_) | Self::Aws(_) | Self::WriteIntent(_)
+            Self::Database(_) | Self::Aws(_) | Self::WriteIntent(_)
         )
     }
 
     /// Returns whether this call's result also serves as the result of `other`.
     fn covers(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Postgres(known), Self::Postgres(requested)) => known.covers(requested),
+            (Self::Database(known), Self::Database(requested)) => known.covers(requested),
             _ => self == other,
         }
     }
@@ -106,8 +106,8 @@ pub enum ExternalResult {
     ComputedParts(Vec<Output>),
     /// The status and body of an HTTPS response.
     Https(u16, Zeroizing<Vec<u8>>),
-    /// The result of a PostgreSQL call.
-    Postgres(PostgresOutcome),
+    /// The result of a database call.
+    Database(DatabaseOutcome),
     /// The service account, if the node runs in a pod that has one.
     ServiceAccount(Option<ServiceAccount>),
     /// The result of an AWS call.

@@ -11,7 +11,7 @@ use tenure_core::{
 
 use crate::{
     aws::AwsCredentialSteps,
-    postgres::{PostgresCall, PostgresServer},
+    database::{DatabaseCall, DatabaseServer},
 };
 
 /// Work that follows a commit. Does not implement `Debug` because it may hold secrets.
@@ -43,8 +43,8 @@ pub struct PendingCredential {
 /// The external call that creates a credential. Does not implement `Debug` because it holds
 /// secrets.
 pub enum CreateCredential {
-    /// A call to a PostgreSQL server.
-    Postgres(PostgresCall),
+    /// A call to a database server.
+    Database(DatabaseCall),
     /// A sequence of AWS actions.
     Aws(AwsCredentialSteps),
 }
@@ -57,9 +57,9 @@ impl CreateCredential {
     }
 }
 
-impl From<PostgresCall> for CreateCredential {
-    fn from(call: PostgresCall) -> Self {
-        Self::Postgres(call)
+impl From<DatabaseCall> for CreateCredential {
+    fn from(call: DatabaseCall) -> Self {
+        Self::Database(call)
     }
 }
 
@@ -87,7 +87,7 @@ pub struct Rotation {
     pub started_at: UnixMillis,
     /// The call that sets the new password. A call that only logs in determines the outcome of an
     /// earlier attempt.
-    pub call: PostgresCall,
+    pub call: DatabaseCall,
     /// Logins with the old and the new password, if only a login can show which is in effect.
     pub probes: Option<PasswordProbes>,
     /// Identifies the idempotency record for the response, if the request has a request ID.
@@ -97,9 +97,9 @@ pub struct Rotation {
 /// The settings for logging in to one server with the old and the new password.
 pub struct PasswordProbes {
     /// Uses the old password.
-    pub old: PostgresServer,
+    pub old: DatabaseServer,
     /// Uses the new password.
-    pub next: PostgresServer,
+    pub next: DatabaseServer,
 }
 
 /// Identifies the connection or static role whose password is rotated.

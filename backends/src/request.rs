@@ -19,13 +19,13 @@ use zeroize::Zeroizing;
 use crate::{
     aws::{AwsCall, AwsOutcome, AwsValues},
     credentials::{external_rejection, external_unreachable},
+    database::{DatabaseCall, DatabaseOutcome},
     external_call::{
         Computation, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
     },
     fields::{Body, Field, is_negative},
     follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
-    postgres::{PostgresCall, PostgresOutcome},
     refusals::{UNREACHABLE, bad_page_token},
 };
 
@@ -189,13 +189,13 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Returns the result of a PostgreSQL call.
+    /// Returns the result of a database call.
     ///
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]).
-    pub fn call_postgres(&self, call: PostgresCall) -> Result<&'a PostgresOutcome, RequestError> {
-        match self.call_external(ExternalCall::Postgres(Box::new(call)))? {
-            ExternalResult::Postgres(outcome) => Ok(outcome),
+    pub fn call_database(&self, call: DatabaseCall) -> Result<&'a DatabaseOutcome, RequestError> {
+        match self.call_external(ExternalCall::Database(Box::new(call)))? {
+            ExternalResult::Database(outcome) => Ok(outcome),
             _ => Err(UNREACHABLE),
         }
     }

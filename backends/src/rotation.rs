@@ -11,15 +11,15 @@ use tenure_core::{
 
 use crate::{
     credentials::with_mount_scope,
+    database::DatabaseServer,
     follow_up::{PasswordOwner, Rotation, RotationOutcome},
-    postgres::PostgresServer,
     secrets::database,
 };
 
 /// Passwords that are due for rotation, in rotation order.
 pub struct DuePasswords {
     /// The connection through which they are all rotated.
-    pub server: PostgresServer,
+    pub server: DatabaseServer,
     /// The connection and static roles that own the passwords.
     pub owners: Vec<PasswordOwner>,
 }

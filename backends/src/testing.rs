@@ -22,10 +22,9 @@ use tenure_core::{
 use crate::{
     Backend, FailedLogins, Login, Page, Reply, Target, Verb,
     aws::{AwsCall, AwsOutcome},
+    database::DatabaseOutcome,
     external_call::{ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount},
-    lock,
-    postgres::PostgresOutcome,
-    renew_login, run_periodic,
+    lock, renew_login, run_periodic,
     secrets::kv::{V1, V2},
 };
 
@@ -122,7 +121,7 @@ pub struct TestCluster {
     /// The client address of requests.
     pub remote: Option<IpAddr>,
     /// The result of every database call.
-    pub database: PostgresOutcome,
+    pub database: DatabaseOutcome,
     /// The mock for HTTPS calls.
     pub https_mock: HttpsMock,
     /// The service account of the node's pod.
@@ -149,7 +148,7 @@ impl TestCluster {
             root: TokenId::parse("hvs.none").unwrap(),
             failed_logins: Arc::default(),
             remote: None,
-            database: PostgresOutcome::Done,
+            database: DatabaseOutcome::Done,
             https_mock: Box::new(|_| None),
             service_account: None,
             aws: Box::new(|_| AwsOutcome::Unreachable("connection refused".to_owned())),
@@ -274,7 +273,7 @@ impl TestCluster {
                     ExternalCall::ServiceAccount => {
                         ExternalResult::ServiceAccount(self.service_account.clone())
                     }
-                    ExternalCall::Postgres(_) => ExternalResult::Postgres(self.database.clone()),
+                    ExternalCall::Database(_) => ExternalResult::Database(self.database.clone()),
                     ExternalCall::Aws(call) => ExternalResult::Aws((self.aws)(call)),
                     ExternalCall::WriteIntent(intent) => {
                         self.commit(|context, random| {

@@ -135,9 +135,9 @@ async fn execute_call(
         ExternalCall::ServiceAccount => {
             ExternalResult::ServiceAccount(service_account::read().await)
         }
-        ExternalCall::Postgres(call) => {
+        ExternalCall::Database(call) => {
             let deadline = Instant::now() + STEP_TIMEOUT;
-            ExternalResult::Postgres(credentials.databases.call(call, deadline).await)
+            ExternalResult::Database(credentials.databases.call(call, deadline).await)
         }
         ExternalCall::Aws(call) => {
             let deadline = Instant::now() + STEP_TIMEOUT;

@@ -10,8 +10,8 @@ use std::{
 };
 
 use tenure_backends::{
-    CredentialRevocation, external_call::ExternalResult, follow_up::CreateCredential,
-    intent::IntentRecord, postgres::PostgresOutcome,
+    CredentialRevocation, database::DatabaseOutcome, external_call::ExternalResult,
+    follow_up::CreateCredential, intent::IntentRecord,
 };
 use tenure_core::{
     barrier::NameChain,
@@ -92,15 +92,15 @@ impl CredentialManager {
     ) -> (CreationResult, CreationOutcome) {
         match spec {
             CreateCredential::Aws(spec) => self.aws.create(spec, is_in_time, deadline).await,
-            CreateCredential::Postgres(call) => {
+            CreateCredential::Database(call) => {
                 let (result, created) = self
                     .databases
                     .create(call, (lease, cluster), is_in_time, deadline)
                     .await;
                 let result = match result {
-                    PostgresOutcome::Done => CreationResult::Done(None),
-                    PostgresOutcome::Refused(problem) => CreationResult::Rejected(problem),
-                    PostgresOutcome::Unreachable(problem) => CreationResult::Unreachable(problem),
+                    DatabaseOutcome::Done => CreationResult::Done(None),
+                    DatabaseOutcome::Refused(problem) => CreationResult::Rejected(problem),
+                    DatabaseOutcome::Unreachable(problem) => CreationResult::Unreachable(problem),
                 };
                 (result, created)
             }
@@ -116,7 +116,7 @@ impl CredentialManager {
         let (mut servers, mut users, mut aws_users) = (Vec::new(), Vec::new(), Vec::new());
         for credential in credentials {
             match credential {
-                CredentialRevocation::Postgres(server, user) => {
+                CredentialRevocation::Database(server, user) => {
                     servers.push(server);
                     users.push(user.clone());
                 }

@@ -8,8 +8,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tenure_backends::{
-    connections, mounts_with_passwords,
-    postgres::{PostgresServer, PostgresUserRevocation},
+    connections,
+    database::{DatabaseServer, DatabaseUserRevocation},
+    mounts_with_passwords,
 };
 use tenure_core::{
     barrier::NameChain,
@@ -118,7 +119,7 @@ impl OrphanSearch {
     }
 
     /// Drops the users that were created through this connection and have no lease.
-    async fn drop_orphans(&self, server: &PostgresServer) -> Result<(), String> {
+    async fn drop_orphans(&self, server: &DatabaseServer) -> Result<(), String> {
         let databases = &self.credentials.databases;
         let (mut after, mut problem) = (String::new(), None);
         loop {
@@ -140,7 +141,7 @@ impl OrphanSearch {
                 }
                 for (name, lease) in marked {
                     if context.view.peek_revision::<Records>(&lease)?.is_none() {
-                        orphans.push(PostgresUserRevocation {
+                        orphans.push(DatabaseUserRevocation {
                             // Its role is unknown, so it shares an owner with no other user.
                             source: name.clone(),
                             is_retry: false,

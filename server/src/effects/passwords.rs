@@ -12,10 +12,11 @@ use std::{
 };
 
 use tenure_backends::{
-    DuePasswords, begin_rotation, due_passwords, finish_rotation,
+    DuePasswords, begin_rotation,
+    database::{DatabaseCall, DatabaseOperation, DatabaseOutcome},
+    due_passwords, finish_rotation,
     follow_up::{PasswordOwner, Rotation, RotationOutcome},
     mounts_with_passwords,
-    postgres::{PostgresCall, PostgresOperation, PostgresOutcome},
 };
 use tenure_core::{
     lease::credential::CreationOutcome,
@@ -183,9 +184,9 @@ impl RotationDeps {
     /// database succeeds.
     async fn rotate_all(self, due: DuePasswords) -> (ConnectionKey, Vec<RotationAttempt>) {
         let connection = due.server.connection;
-        let call = PostgresCall {
+        let call = DatabaseCall {
             server: due.server,
-            work: PostgresOperation::LogIn,
+            work: DatabaseOperation::LogIn,
         };
         let databases = &self.credentials.databases;
         let mut attempts: Vec<RotationAttempt> = due
@@ -195,7 +196,7 @@ impl RotationDeps {
             .collect();
         for (target, is_changed) in &mut attempts {
             let reached = databases.call(&call, Instant::now() + STEP_TIMEOUT).await;
-            if reached != PostgresOutcome::Done {
+            if reached != DatabaseOutcome::Done {
                 break;
             }
             let changed = self.rotate_due(target).await;
@@ -255,7 +256,7 @@ pub async fn rotate(
     let outcome = match (&rotation.probes, applied) {
         (_, CreationOutcome::NotCreated) => RotationOutcome::Untouched,
         (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
-        (None, CreationOutcome::Finished) if result == PostgresOutcome::Done => {
+        (None, CreationOutcome::Finished) if result == DatabaseOutcome::Done => {
             RotationOutcome::Changed
         }
         (None, CreationOutcome::Finished) => RotationOutcome::Untouched,
@@ -263,7 +264,7 @@ pub async fn rotate(
             let next = databases.accepts_password(&proofs.next, attempt_end).await;
             let old = databases.accepts_password(&proofs.old, attempt_end).await;
             let is_set =
-                result == PostgresOutcome::Done && rotation.call.work != PostgresOperation::LogIn;
+                result == DatabaseOutcome::Done && rotation.call.work != DatabaseOperation::LogIn;
             verified_outcome(is_set, old, next)
         }
     };
@@ -303,10 +304,10 @@ pub async fn rotate(
     };
     match result {
         _ if outcome == RotationOutcome::Changed => Ok(()),
-        PostgresOutcome::Done if rotation.call.work == PostgresOperation::LogIn => Ok(()),
-        PostgresOutcome::Done => rejected("failed to log in with the new password"),
-        PostgresOutcome::Refused(problem) => rejected(&problem),
-        PostgresOutcome::Unreachable(problem) => {
+        DatabaseOutcome::Done if rotation.call.work == DatabaseOperation::LogIn => Ok(()),
+        DatabaseOutcome::Done => rejected("failed to log in with the new password"),
+        DatabaseOutcome::Refused(problem) => rejected(&problem),
+        DatabaseOutcome::Unreachable(problem) => {
             let message = format!("failed to reach the external system: {problem}");
             Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
         }

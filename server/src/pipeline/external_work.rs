@@ -104,9 +104,9 @@ impl ExternalWork {
             ExternalCall::ServiceAccount => Ok(ExternalResult::ServiceAccount(
                 service_account::read().await,
             )),
-            ExternalCall::Postgres(call) => {
+            ExternalCall::Database(call) => {
                 let databases = &self.credentials.databases;
-                Ok(ExternalResult::Postgres(
+                Ok(ExternalResult::Database(
                     databases.call(call, context.deadline).await,
                 ))
             }

@@ -131,7 +131,7 @@ impl IssueTask {
     async fn run(self, caller: oneshot::Sender<IssueOutcome>) {
         let begin_ms_max = match self.issue.create {
             CreateCredential::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,
-            CreateCredential::Postgres(_) => DATABASE_ISSUE_BEGIN_MS_MAX,
+            CreateCredential::Database(_) => DATABASE_ISSUE_BEGIN_MS_MAX,
         };
         let latest = self.issue.started_at.get() + begin_ms_max;
         let node = &self.state.node;

@@ -11,9 +11,9 @@ use tenure_core::{
 
 use super::{statement_list, username};
 use crate::{
+    database::Statements,
     follow_up::RotationOutcome,
     limits::{ROTATION_RETRY_MS_MAX, ROTATION_RETRY_MS_MIN},
-    postgres::Statements,
 };
 
 /// The default rotation statement.

@@ -20,17 +20,18 @@ use super::{
 };
 use crate::{
     backend::Reply,
+    database::{
+        DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer, POSTGRESQL_PLUGIN,
+    },
     fields::{Field, FieldKind},
     limits::{DATABASE_CONNECTIONS_DEFAULT, DATABASE_CONNECTIONS_MAX},
     name_template::functions::glob_matches,
     password_policy::{self, Policy},
-    postgres::{PostgresCall, PostgresOperation, PostgresOutcome, PostgresServer},
     records::Record,
     refusals::NOT_FOUND,
     request::{Request, Scope},
 };
 
-const POSTGRESQL: &str = "postgresql-database-plugin";
 const NO_POLICY: &str = "no such policy exists under sys/policies/password";
 /// The values of `password_authentication`.
 const PLAIN: &str = "password";
@@ -38,7 +39,7 @@ const SCRAM: &str = "scram-sha-256";
 
 const PLUGIN: Field = Field::new(
     "plugin_name",
-    FieldKind::Choice(&[POSTGRESQL]),
+    FieldKind::Choice(&[POSTGRESQL_PLUGIN]),
     "Database type. Required for a new connection.",
 );
 const URL: Field = Field::new(
@@ -222,8 +223,9 @@ impl Connection {
     }
 
     /// Returns the settings for connecting to the database.
-    pub fn server(&self, scope: &Scope<'_>, name: &str) -> PostgresServer {
-        PostgresServer {
+    pub fn server(&self, scope: &Scope<'_>, name: &str) -> DatabaseServer {
+        DatabaseServer {
+            plugin: POSTGRESQL_PLUGIN,
             connection: connection_key(scope.context.view, scope.mount.id, name),
             url: self.url.clone(),
             username: self.username.clone(),
@@ -353,7 +355,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         false => SCRAM,
     };
     let mut data = json!({
-        PLUGIN.name: POSTGRESQL,
+        PLUGIN.name: POSTGRESQL_PLUGIN,
         ALLOWED_ROLES.name: connection.allowed_roles,
         "root_credentials_rotate_statements": connection.rotation_statements,
         POLICY.name: connection.password_policy,
@@ -415,12 +417,12 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         ));
     }
     if is_verified {
-        let call = PostgresCall {
+        let call = DatabaseCall {
             server: connection.server(request, name),
-            work: PostgresOperation::TestConnection,
+            work: DatabaseOperation::TestConnection,
         };
-        if let PostgresOutcome::Refused(problem) | PostgresOutcome::Unreachable(problem) =
-            request.call_postgres(call)?
+        if let DatabaseOutcome::Refused(problem) | DatabaseOutcome::Unreachable(problem) =
+            request.call_database(call)?
         {
             let message = format!("failed to log in to the database: {problem}");
             return Err(RequestError::argument(URL.name, message));
@@ -453,16 +455,16 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 /// the check, but turns an unreachable database into a warning.
 fn check_admin(
     request: &Request<'_>,
-    server: PostgresServer,
+    server: DatabaseServer,
     is_verified: bool,
 ) -> Result<Option<String>, RequestError> {
-    let work = PostgresOperation::CheckAdmin;
-    match request.call_postgres(PostgresCall { server, work })? {
-        PostgresOutcome::Done => Ok(None),
-        PostgresOutcome::Refused(problem) => Err(in_use(format!(
+    let work = DatabaseOperation::CheckAdmin;
+    match request.call_database(DatabaseCall { server, work })? {
+        DatabaseOutcome::Done => Ok(None),
+        DatabaseOutcome::Refused(problem) => Err(in_use(format!(
             "{problem}; grant these privileges, or revoke the leases first"
         ))),
-        PostgresOutcome::Unreachable(problem) => {
+        DatabaseOutcome::Unreachable(problem) => {
             let problem =
                 format!("failed to check that the admin can revoke the existing users: {problem}");
             match is_verified {

@@ -4,7 +4,7 @@ use serde_json::Value;
 use tenure_core::cluster_version::ClusterVersion;
 
 use super::{tests::cluster, *};
-use crate::{postgres::PostgresOutcome, testing::*};
+use crate::{database::DatabaseOutcome, testing::*};
 
 fn warnings(cluster: &mut TestCluster, path: &str, data: &Value) -> Vec<String> {
     let data = data.to_string();
@@ -152,7 +152,7 @@ fn a_separate_private_key_is_used_and_never_returned() {
     world.read("db/creds/app").unwrap();
     let record = world.rows::<Credentials>()[0].value.clone();
     let checked = world.commit(|context, _| {
-        let crate::CredentialRevocation::Postgres(server, user) =
+        let crate::CredentialRevocation::Database(server, user) =
             crate::credential_revocation(context, &record)?
         else {
             panic!("not a PostgreSQL user");
@@ -187,16 +187,16 @@ fn only_a_new_connection_needs_plugin_name() {
 fn a_new_admin_is_checked_only_while_users_exist() {
     let mut world = cluster();
     let admin = |name: &str| json!({"username": name, "verify_connection": false});
-    let denied = PostgresOutcome::Refused("it cannot revoke them".to_owned());
+    let denied = DatabaseOutcome::Refused("it cannot revoke them".to_owned());
     world.database = denied.clone();
     world.write("db/config/pg", admin("second")).unwrap();
-    world.database = PostgresOutcome::Done;
+    world.database = DatabaseOutcome::Done;
     world.read("db/creds/app").unwrap();
     world.database = denied;
     world.write("db/config/pg", admin("second")).unwrap();
     let rejected = world.write("db/config/pg", admin("third"));
     assert_eq!(reason(rejected), "CONNECTION_IN_USE");
-    world.database = PostgresOutcome::Unreachable("no route".to_owned());
+    world.database = DatabaseOutcome::Unreachable("no route".to_owned());
     let warned = warnings(&mut world, "db/config/pg", &admin("third"));
     assert!(warned[0].starts_with("failed to check"), "{warned:?}");
 }

@@ -29,8 +29,8 @@ pub(crate) use self::rotation::{begin_due, due, finish};
 use self::{connection::Connection, role::Role, rotation::check_server};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
-    postgres::{
-        PostgresCall, PostgresOperation, PostgresServer, PostgresUserRevocation, Statements,
+    database::{
+        DatabaseCall, DatabaseOperation, DatabaseServer, DatabaseUserRevocation, Statements,
     },
     records::{self, Record},
     refusals::NO_SUCH_PATH,
@@ -236,9 +236,9 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         // Set below, from the lease's TTL.
         ttl: None,
     };
-    let granted = request.issue(new, |lease| PostgresCall {
+    let granted = request.issue(new, |lease| DatabaseCall {
         server,
-        work: PostgresOperation::Run(Statements {
+        work: DatabaseOperation::Run(Statements {
             ttl: lease.ttl,
             ..statements
         }),
@@ -255,7 +255,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(crate) fn servers(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<(Vec<PostgresServer>, Option<BackendKey>), RequestError> {
+) -> Result<(Vec<DatabaseServer>, Option<BackendKey>), RequestError> {
     let rows = rotation::page(scope, after)?;
     let mut servers = Vec::new();
     for row in rows.iter().filter(|row| row.key.kind == Connection::KIND) {
@@ -270,16 +270,16 @@ pub(crate) fn renew(
     scope: &Scope<'_>,
     record: &CredentialRecord,
     ttl: Ttl,
-) -> Result<PostgresCall, RequestError> {
+) -> Result<DatabaseCall, RequestError> {
     let user = IssuedUser::from_record(record)?;
     let connection = Connection::load(scope, &record.connection)?;
     let mut texts = statement_list::decode(&user.renewal);
     if texts.is_empty() {
         texts.push(RENEW.to_owned());
     }
-    Ok(PostgresCall {
+    Ok(DatabaseCall {
         server: connection.server(scope, &record.connection),
-        work: PostgresOperation::Run(Statements {
+        work: DatabaseOperation::Run(Statements {
             texts,
             name: user.name,
             password: None,
@@ -293,14 +293,14 @@ pub(crate) fn renew(
 pub(crate) fn revocation(
     scope: &Scope<'_>,
     record: &CredentialRecord,
-) -> Result<(PostgresServer, PostgresUserRevocation), RequestError> {
+) -> Result<(DatabaseServer, DatabaseUserRevocation), RequestError> {
     let user = IssuedUser::from_record(record)?;
     let connection = Connection::load(scope, &record.connection)?;
     let lease = record.lease.text();
     let source = lease
         .rsplit_once('/')
         .map_or(lease.as_str(), |(path, _)| path);
-    let revocation = PostgresUserRevocation {
+    let revocation = DatabaseUserRevocation {
         source: source.to_owned(),
         is_retry: record.failures > 0,
         name: user.name,

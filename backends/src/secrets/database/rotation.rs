@@ -18,8 +18,8 @@ use super::{
 use crate::{
     backend::Reply,
     credentials::{external_rejection, external_unreachable},
+    database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
     follow_up::{FollowUp, PasswordOwner, PasswordProbes, Rotation, RotationOutcome},
-    postgres::{PostgresCall, PostgresOperation, PostgresOutcome, PostgresServer},
     records::{self, Record},
     request::{Request, Scope},
     rotation::DuePasswords,
@@ -28,16 +28,16 @@ use crate::{
 /// Checks that the database accepts a login, before anything is started.
 pub(super) fn check_server(
     request: &Request<'_>,
-    server: &PostgresServer,
+    server: &DatabaseServer,
 ) -> Result<(), RequestError> {
-    let call = PostgresCall {
+    let call = DatabaseCall {
         server: server.clone(),
-        work: PostgresOperation::LogIn,
+        work: DatabaseOperation::LogIn,
     };
-    match request.call_postgres(call)? {
-        PostgresOutcome::Done => Ok(()),
-        PostgresOutcome::Refused(problem) => Err(external_rejection(problem)),
-        PostgresOutcome::Unreachable(problem) => Err(external_unreachable(problem)),
+    match request.call_database(call)? {
+        DatabaseOutcome::Done => Ok(()),
+        DatabaseOutcome::Refused(problem) => Err(external_rejection(problem)),
+        DatabaseOutcome::Unreachable(problem) => Err(external_unreachable(problem)),
     }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, RequestErr
     connection.password_change = change;
     let texts = (&*connection.rotation_statements, &*connection.username);
     let statements = set_password(texts, next, connection.is_plain)?;
-    let work = PostgresOperation::Run(statements);
+    let work = DatabaseOperation::Run(statements);
     let rotation = root_rotation(request, name, &connection, work);
     request.put(name, &connection)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));
@@ -77,10 +77,10 @@ fn root_rotation(
     scope: &Scope<'_>,
     name: &str,
     connection: &Connection,
-    work: PostgresOperation,
+    work: DatabaseOperation,
 ) -> Rotation {
     let server = connection.server(scope, name);
-    let with_password = |password: &Secret<String>| PostgresServer {
+    let with_password = |password: &Secret<String>| DatabaseServer {
         password: password.clone(),
         next_password: None,
         ..server.clone()
@@ -96,7 +96,7 @@ fn root_rotation(
             name: name.to_owned(),
         },
         started_at: scope.context.now,
-        call: PostgresCall { server, work },
+        call: DatabaseCall { server, work },
         probes,
         request: None,
     }
@@ -184,7 +184,7 @@ pub(crate) fn begin_due(
         PasswordChange::begin(&mut change, now, || Err(pending()))?;
         connection.password_change = change;
         records::write(scope.context, record_id, &connection, &mut txn, random)?;
-        let rotation = root_rotation(scope, name, &connection, PostgresOperation::LogIn);
+        let rotation = root_rotation(scope, name, &connection, DatabaseOperation::LogIn);
         return Ok(Some((txn, rotation)));
     }
     let role = scope.get::<StaticRole>(name)?;

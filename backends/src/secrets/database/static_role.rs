@@ -12,11 +12,11 @@ use super::{
 };
 use crate::{
     backend::Reply,
+    database::{DatabaseCall, DatabaseOperation},
     fields::{Field, FieldKind},
     follow_up::{FollowUp, PasswordOwner, Rotation, RotationOutcome},
     json::time,
     limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
-    postgres::{PostgresCall, PostgresOperation},
     records::Record,
     refusals::NOT_FOUND,
     request::{Request, Scope},
@@ -132,9 +132,9 @@ impl StaticRole {
                 name: name.to_owned(),
             },
             started_at: now,
-            call: PostgresCall {
+            call: DatabaseCall {
                 server: connection.server(scope, &self.connection),
-                work: PostgresOperation::Run(statements),
+                work: DatabaseOperation::Run(statements),
             },
             // No login probes, because the user may not be allowed to log in from this host.
             probes: None,

@@ -10,11 +10,12 @@ use tenure_core::{
 
 use super::*;
 use crate::{
-    CredentialRevocation, begin_rotation, credential_revocation, due_passwords,
+    CredentialRevocation, begin_rotation, credential_revocation,
+    database::DatabaseOutcome,
+    due_passwords,
     external_call::{ExternalCalls, ExternalResult},
     finish_rotation,
     follow_up::{PasswordOwner, Rotation, RotationOutcome},
-    postgres::PostgresOutcome,
     renew_credential,
     testing::*,
 };
@@ -61,7 +62,7 @@ fn connection_read_omits_password() {
     assert_eq!(data["allowed_roles"], json!(["app", "other"]));
     assert_eq!(world.list("db/config").unwrap(), ["pg"]);
     // If the login fails, nothing is written.
-    world.database = PostgresOutcome::Refused("wrong password".to_owned());
+    world.database = DatabaseOutcome::Refused("wrong password".to_owned());
     let rejected = world.write("db/config/new", change.clone());
     assert_eq!(
         rejected.unwrap_err().to_string(),
@@ -131,7 +132,7 @@ fn user_is_issued_with_lease() {
     world.delete("db/roles/app").unwrap();
     let record = world.rows::<Credentials>()[0].value.clone();
     let revocation = world.commit(|context, _| {
-        let CredentialRevocation::Postgres(server, user) = credential_revocation(context, &record)?
+        let CredentialRevocation::Database(server, user) = credential_revocation(context, &record)?
         else {
             panic!("expected a PostgreSQL user");
         };
@@ -178,7 +179,7 @@ fn longer_renewal_covers_shorter_one() {
     };
     assert_eq!(reason(renew(&mut world, &calls, 60)), "UNANSWERED");
     let call = calls.take_pending().unwrap();
-    calls.add(call, ExternalResult::Postgres(PostgresOutcome::Done));
+    calls.add(call, ExternalResult::Database(DatabaseOutcome::Done));
     renew(&mut world, &calls, 59).unwrap();
     assert_eq!(reason(renew(&mut world, &calls, 61)), "UNANSWERED");
 }
@@ -195,7 +196,7 @@ fn failed_issue_leaves_no_lease() {
         reasons,
         ["INVALID_ARGUMENT", "ROLE_NOT_ALLOWED", "INVALID_ARGUMENT"]
     );
-    world.database = PostgresOutcome::Unreachable("no route".to_owned());
+    world.database = DatabaseOutcome::Unreachable("no route".to_owned());
     assert_eq!(reason(creds(&mut world, "app")), "SYSTEM_UNREACHABLE");
     assert!(world.rows::<Leases>().is_empty() && world.rows::<Credentials>().is_empty());
 }
@@ -284,7 +285,7 @@ fn both_root_passwords_are_kept_until_one_is_verified() {
     let probes = rotation.probes.unwrap();
     assert_eq!(probes.old.password.expose(), "canary");
     assert!(probes.next.password != probes.old.password);
-    assert!(rotation.call.work == PostgresOperation::LogIn);
+    assert!(rotation.call.work == DatabaseOperation::LogIn);
     assert!(rotation.call.server.next_password.as_ref() == Some(&probes.next.password));
     finish(&mut world, &due[0], RotationOutcome::Changed);
     world.write("db/rotate-root/pg", json!({})).unwrap();

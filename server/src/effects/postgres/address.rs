@@ -3,7 +3,7 @@
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
-use tenure_backends::postgres::PostgresServer;
+use tenure_backends::database::DatabaseServer;
 use tokio_postgres::config::{ChannelBinding, Config, SslNegotiation};
 
 use super::connection_string;
@@ -113,12 +113,12 @@ struct HostLists {
 
 impl Address {
     /// Parses the server's connection string. Errors name the parameter but never quote a value.
-    pub fn parse(server: &PostgresServer) -> Result<Self, String> {
+    pub fn parse(server: &DatabaseServer) -> Result<Self, String> {
         Self::from_parameters(server)
             .map_err(|problem| format!("invalid connection_url: {problem}"))
     }
 
-    fn from_parameters(server: &PostgresServer) -> Result<Self, String> {
+    fn from_parameters(server: &DatabaseServer) -> Result<Self, String> {
         let mut address = Self {
             config: Config::new(),
             hosts: Vec::new(),
@@ -278,7 +278,8 @@ mod tests {
     use super::*;
 
     fn address(url: &str) -> Result<Address, String> {
-        Address::parse(&PostgresServer {
+        Address::parse(&DatabaseServer {
+            plugin: tenure_backends::database::POSTGRESQL_PLUGIN,
             connection: ConnectionKey {
                 mount: MountId::from_slice(&[1; 16]).unwrap(),
                 name: NameHash::ROOT,

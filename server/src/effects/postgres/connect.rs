@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustls::ClientConfig;
-use tenure_backends::postgres::PostgresServer;
+use tenure_backends::database::DatabaseServer;
 use tenure_core::types::Secret;
 use tokio::{
     net::{TcpStream, UnixStream, lookup_host},
@@ -97,7 +97,7 @@ fn from_cursor<'a, T>(items: &'a [T], cursor: &'a AtomicUsize) -> impl Iterator<
 
 /// Opens a session on the first host that accepts the login and is writable.
 pub(super) async fn open(
-    server: &PostgresServer,
+    server: &DatabaseServer,
     cursor: &HostCursor,
 ) -> Result<Session, LoginError> {
     let address = Address::parse(server)?;
@@ -133,7 +133,7 @@ pub(super) async fn open(
 }
 
 /// Verifies a new configuration. Returns `None` if it is valid, but only a read-only host accepts the login now.
-pub(super) async fn verify(server: &PostgresServer) -> Result<Option<Session>, LoginError> {
+pub(super) async fn verify(server: &DatabaseServer) -> Result<Option<Session>, LoginError> {
     let target = Address::parse(server)?.target;
     if target == Target::Standby {
         let problem =
@@ -154,7 +154,7 @@ enum Endpoint<'a> {
 }
 
 struct Connector<'a> {
-    server: &'a PostgresServer,
+    server: &'a DatabaseServer,
     address: &'a Address,
     tls: Option<ClientConfig>,
 }

@@ -17,8 +17,8 @@ use std::{
     time::Duration,
 };
 
-use tenure_backends::postgres::{
-    PostgresCall, PostgresOperation, PostgresOutcome, PostgresServer, PostgresUserRevocation,
+use tenure_backends::database::{
+    DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer, DatabaseUserRevocation,
 };
 use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
 use tokio::{
@@ -50,7 +50,7 @@ pub struct DatabasePools {
 
 /// The sessions of one connection.
 struct Pool {
-    server: PostgresServer,
+    server: DatabaseServer,
     cursor: HostCursor,
     permits: Semaphore,
     idle: Mutex<Vec<Session>>,
@@ -77,58 +77,58 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl DatabasePools {
     /// Executes a call.
-    pub async fn call(&self, call: &PostgresCall, deadline: Instant) -> PostgresOutcome {
+    pub async fn call(&self, call: &DatabaseCall, deadline: Instant) -> DatabaseOutcome {
         if matches!(
             call.work,
-            PostgresOperation::TestConnection | PostgresOperation::CheckAdmin
+            DatabaseOperation::TestConnection | DatabaseOperation::CheckAdmin
         ) {
             return self.verify(call, deadline).await;
         }
         let pool = self.pool(&call.server);
         let mut pooled = match pool.session(deadline).await {
             Ok(pooled) => pooled,
-            Err(problem) => return PostgresOutcome::Unreachable(problem),
+            Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
         let result = match &call.work {
             // Checking out the session has already verified the login.
-            PostgresOperation::LogIn
-            | PostgresOperation::TestConnection
-            | PostgresOperation::CheckAdmin => Ok(()),
-            PostgresOperation::Run(changed) => {
+            DatabaseOperation::LogIn
+            | DatabaseOperation::TestConnection
+            | DatabaseOperation::CheckAdmin => Ok(()),
+            DatabaseOperation::Run(changed) => {
                 let text = statements::change(changed);
                 pooled.session.run(&text, deadline).await
             }
         };
         pool.release(pooled.session);
         match result {
-            Ok(()) => PostgresOutcome::Done,
+            Ok(()) => DatabaseOutcome::Done,
             Err(SessionError::ConnectionLost(problem) | SessionError::TimedOut(problem)) => {
-                PostgresOutcome::Unreachable(problem)
+                DatabaseOutcome::Unreachable(problem)
             }
-            Err(error) => PostgresOutcome::Refused(error.into_message()),
+            Err(error) => DatabaseOutcome::Refused(error.into_message()),
         }
     }
 
     /// Verifies a configuration that is not stored yet, on a session outside the pool.
-    async fn verify(&self, call: &PostgresCall, deadline: Instant) -> PostgresOutcome {
+    async fn verify(&self, call: &DatabaseCall, deadline: Instant) -> DatabaseOutcome {
         let server = &call.server;
         let opened = timeout_at(deadline, connect::verify(server)).await;
         let session = match opened.unwrap_or_else(|_| Err(TIMED_OUT.to_owned().into())) {
             Ok(session) => session,
-            Err(error) => return PostgresOutcome::Unreachable(error.problem),
+            Err(error) => return DatabaseOutcome::Unreachable(error.problem),
         };
         self.retry_now(&server.connection);
-        if call.work != PostgresOperation::CheckAdmin {
-            return PostgresOutcome::Done;
+        if call.work != DatabaseOperation::CheckAdmin {
+            return DatabaseOutcome::Done;
         }
         let Some(mut session) = session else {
-            return PostgresOutcome::Unreachable("the server is read-only".to_owned());
+            return DatabaseOutcome::Unreachable("the server is read-only".to_owned());
         };
         let check = statements::check_admin(&server.connection);
         match session.run(&check, deadline).await {
-            Ok(()) => PostgresOutcome::Done,
-            Err(SessionError::Rejected(problem)) => PostgresOutcome::Refused(problem),
-            Err(failed) => PostgresOutcome::Unreachable(failed.into_message()),
+            Ok(()) => DatabaseOutcome::Done,
+            Err(SessionError::Rejected(problem)) => DatabaseOutcome::Refused(problem),
+            Err(failed) => DatabaseOutcome::Unreachable(failed.into_message()),
         }
     }
 
@@ -136,7 +136,7 @@ impl DatabasePools {
     /// determined.
     pub async fn accepts_password(
         &self,
-        server: &PostgresServer,
+        server: &DatabaseServer,
         deadline: Instant,
     ) -> Option<bool> {
         let pool = lock(&self.pools).get(&server.connection).cloned();
@@ -152,20 +152,20 @@ impl DatabasePools {
     /// Also returns whether the user may now exist.
     pub async fn create(
         &self,
-        call: &PostgresCall,
+        call: &DatabaseCall,
         (lease, cluster): (&NameChain, Option<ClusterId>),
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> (PostgresOutcome, CreationOutcome) {
-        let PostgresOperation::Run(user) = &call.work else {
-            return (PostgresOutcome::Done, CreationOutcome::NotCreated);
+    ) -> (DatabaseOutcome, CreationOutcome) {
+        let DatabaseOperation::Run(user) = &call.work else {
+            return (DatabaseOutcome::Done, CreationOutcome::NotCreated);
         };
         let pool = self.pool(&call.server);
         let mut pooled = match pool.session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
                 return (
-                    PostgresOutcome::Unreachable(problem),
+                    DatabaseOutcome::Unreachable(problem),
                     CreationOutcome::NotCreated,
                 );
             }
@@ -176,24 +176,24 @@ impl DatabasePools {
             .await;
         pool.release(pooled.session);
         match result {
-            Ok(()) => (PostgresOutcome::Done, CreationOutcome::Finished),
+            Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
             Err(SessionError::ConnectionLost(problem)) => (
-                PostgresOutcome::Unreachable(problem),
+                DatabaseOutcome::Unreachable(problem),
                 CreationOutcome::Interrupted,
             ),
             Err(SessionError::TimedOut(problem)) => (
-                PostgresOutcome::Unreachable(problem),
+                DatabaseOutcome::Unreachable(problem),
                 CreationOutcome::Finished,
             ),
             // The existing user belongs to someone else.
             Err(SessionError::UserExists(problem)) => (
-                PostgresOutcome::Refused(problem),
+                DatabaseOutcome::Refused(problem),
                 CreationOutcome::NotCreated,
             ),
             // Statements that end their own transaction may leave a user behind.
             Err(error) => {
                 let problem = statements::redact_password(error.into_message(), Some(user));
-                (PostgresOutcome::Refused(problem), CreationOutcome::Finished)
+                (DatabaseOutcome::Refused(problem), CreationOutcome::Finished)
             }
         }
     }
@@ -205,7 +205,7 @@ impl DatabasePools {
     /// The query fails.
     pub async fn list_marked_users(
         &self,
-        (server, cluster): (&PostgresServer, Option<ClusterId>),
+        (server, cluster): (&DatabaseServer, Option<ClusterId>),
         after: &str,
         deadline: Instant,
     ) -> Result<Vec<MarkedUser>, String> {
@@ -225,22 +225,22 @@ impl DatabasePools {
     /// changed the password.
     pub async fn rotate(
         &self,
-        call: &PostgresCall,
+        call: &DatabaseCall,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
-    ) -> (PostgresOutcome, CreationOutcome) {
+    ) -> (DatabaseOutcome, CreationOutcome) {
         let user = match &call.work {
-            PostgresOperation::Run(user) => Some(user),
-            PostgresOperation::LogIn
-            | PostgresOperation::TestConnection
-            | PostgresOperation::CheckAdmin => None,
+            DatabaseOperation::Run(user) => Some(user),
+            DatabaseOperation::LogIn
+            | DatabaseOperation::TestConnection
+            | DatabaseOperation::CheckAdmin => None,
         };
         let pool = self.pool(&call.server);
         let mut pooled = match pool.session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
                 return (
-                    PostgresOutcome::Unreachable(problem),
+                    DatabaseOutcome::Unreachable(problem),
                     CreationOutcome::NotCreated,
                 );
             }
@@ -248,14 +248,14 @@ impl DatabasePools {
         let result = pooled.session.rotate(user, is_in_time, deadline).await;
         pool.release(pooled.session);
         match result {
-            Ok(()) => (PostgresOutcome::Done, CreationOutcome::Finished),
+            Ok(()) => (DatabaseOutcome::Done, CreationOutcome::Finished),
             Err(SessionError::ConnectionLost(problem)) => (
-                PostgresOutcome::Unreachable(problem),
+                DatabaseOutcome::Unreachable(problem),
                 CreationOutcome::Interrupted,
             ),
             Err(error) => {
                 let problem = statements::redact_password(error.into_message(), user);
-                (PostgresOutcome::Refused(problem), CreationOutcome::Finished)
+                (DatabaseOutcome::Refused(problem), CreationOutcome::Finished)
             }
         }
     }
@@ -273,8 +273,8 @@ impl DatabasePools {
     /// The server is unreachable, or busy with other work.
     pub async fn revoke(
         &self,
-        server: &PostgresServer,
-        users: &[PostgresUserRevocation],
+        server: &DatabaseServer,
+        users: &[DatabaseUserRevocation],
     ) -> Result<Vec<Option<String>>, String> {
         let pool = self.pool(server);
         let stop_at = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
@@ -290,7 +290,7 @@ impl DatabasePools {
         }
         let mut results = Vec::with_capacity(users.len());
         for user in users {
-            let user = PostgresUserRevocation {
+            let user = DatabaseUserRevocation {
                 is_retry: committed.is_some() || user.is_retry,
                 ..user.clone()
             };
@@ -337,7 +337,7 @@ impl DatabasePools {
         lock(&self.pools).clear();
     }
 
-    fn pool(&self, server: &PostgresServer) -> Arc<Pool> {
+    fn pool(&self, server: &DatabaseServer) -> Arc<Pool> {
         let mut pools = lock(&self.pools);
         if let Some(pool) = pools.get(&server.connection)
             && pool.server == *server
@@ -363,7 +363,7 @@ impl Pool {
     /// outage.
     async fn revoke(
         &self,
-        users: &[PostgresUserRevocation],
+        users: &[DatabaseUserRevocation],
     ) -> Result<Option<IncompleteRevocation>, String> {
         // One statement timeout to wait for the lock, and two for the work.
         let timeout = Duration::from_millis(3 * DATABASE_STATEMENT_MS_MAX);

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use postgres_protocol::escape::escape_identifier;
-use tenure_backends::postgres::PostgresUserRevocation;
+use tenure_backends::database::DatabaseUserRevocation;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -38,7 +38,7 @@ pub(super) struct IncompleteRevocation {
 /// The advisory lock is not available in time, which is not the fault of these users.
 pub(super) async fn revoke(
     session: &mut Session,
-    users: &[PostgresUserRevocation],
+    users: &[DatabaseUserRevocation],
     deadline: Instant,
 ) -> Result<Option<IncompleteRevocation>, String> {
     let mut revocation = Revocation {
@@ -64,7 +64,7 @@ pub(super) async fn revoke(
 
 struct Revocation<'a> {
     session: &'a mut Session,
-    users: &'a [PostgresUserRevocation],
+    users: &'a [DatabaseUserRevocation],
     deadline: Instant,
     is_committed: bool,
 }
@@ -226,12 +226,12 @@ fn sessions_remain(pids: &[String], reason: &str) -> SessionError {
 }
 
 fn names<'a>(
-    users: impl IntoIterator<Item = &'a PostgresUserRevocation>,
+    users: impl IntoIterator<Item = &'a DatabaseUserRevocation>,
 ) -> impl Iterator<Item = &'a str> {
     users.into_iter().map(|user| user.name.as_str())
 }
 
-fn disable_login(users: &[PostgresUserRevocation]) -> String {
+fn disable_login(users: &[DatabaseUserRevocation]) -> String {
     let variables = [
         array_variable("names", "name", names(users)),
         script::lock_limits(DATABASE_DISABLE_LOGIN_MS_MAX),
@@ -239,7 +239,7 @@ fn disable_login(users: &[PostgresUserRevocation]) -> String {
     do_block(&variables, include_str!("sql/disable_login.sql"))
 }
 
-fn finish_logins(users: &[PostgresUserRevocation]) -> String {
+fn finish_logins(users: &[DatabaseUserRevocation]) -> String {
     let variables = [
         array_variable("names", "name", names(users)),
         variable("wait_max", "interval", format!("{LOGIN_WAIT_MS} ms")),
@@ -259,7 +259,7 @@ IF failure IS NOT NULL THEN RAISE EXCEPTION '%', failure; END IF; END;"
 
 /// Returns the transaction that drops users or runs their revocation statements. It holds the advisory lock, so it
 /// has one time limit as a whole and does not wait long for a table.
-fn remove(users: &[PostgresUserRevocation]) -> String {
+fn remove(users: &[DatabaseUserRevocation]) -> String {
     let mut steps = vec![do_block(
         &[array_variable("names", "name", names(users))],
         "DECLARE target name; BEGIN FOREACH target IN ARRAY names LOOP\n-- include join.sql\nEND LOOP; END;",
@@ -337,8 +337,8 @@ fn without_commit(statements: &str) -> String {
 mod tests {
     use super::*;
 
-    fn user(texts: &[&str]) -> PostgresUserRevocation {
-        PostgresUserRevocation {
+    fn user(texts: &[&str]) -> DatabaseUserRevocation {
+        DatabaseUserRevocation {
             name: "v-\"a".to_owned(),
             texts: texts.iter().map(|text| (*text).to_owned()).collect(),
             source: "db/creds/app".to_owned(),

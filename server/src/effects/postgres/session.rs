@@ -3,7 +3,7 @@
 
 use std::{error::Error as _, time::Duration};
 
-use tenure_backends::postgres::Statements;
+use tenure_backends::database::Statements;
 use tenure_core::barrier::NameChain;
 use tokio::{
     task::JoinHandle,

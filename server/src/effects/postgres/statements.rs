@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use postgres_protocol::{escape::escape_literal, password::scram_sha_256};
 use prost_types::Timestamp;
-use tenure_backends::postgres::Statements;
+use tenure_backends::database::Statements;
 use tenure_core::{barrier::NameChain, state::ConnectionKey, types::Ttl};
 use zeroize::Zeroizing;
 

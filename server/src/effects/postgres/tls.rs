@@ -13,7 +13,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     server::ParsedCertificate,
 };
-use tenure_backends::postgres::PostgresServer;
+use tenure_backends::database::DatabaseServer;
 use tokio::io::AsyncReadExt;
 
 use super::address::{Address, TlsMode};
@@ -24,7 +24,7 @@ use crate::{
 
 /// Returns the configuration for a server. `tls_ca` takes precedence over `sslrootcert`.
 pub(super) async fn client_config(
-    server: &PostgresServer,
+    server: &DatabaseServer,
     address: &Address,
 ) -> Result<ClientConfig, String> {
     let ca = match &address.ca_file {

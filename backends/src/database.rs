@@ -1,23 +1,28 @@
-//! Describes calls to PostgreSQL servers. Statements are user-supplied templates with placeholders
-//! for the name, password and expiry time, which the server fills in when it executes the call.
+//! Describes calls to database servers. Statements are user-supplied templates with placeholders
+//! for the name, password and expiry time, which the driver fills in when it executes the call.
 
 use tenure_core::{
     state::ConnectionKey,
     types::{Secret, Ttl},
 };
 
-/// A call to a PostgreSQL server. Does not implement `Debug` because it holds secrets.
+/// The `plugin_name` of PostgreSQL connections.
+pub const POSTGRESQL_PLUGIN: &str = "postgresql-database-plugin";
+
+/// A call to a database server. Does not implement `Debug` because it holds secrets.
 #[derive(Clone, PartialEq, Eq)]
-pub struct PostgresCall {
+pub struct DatabaseCall {
     /// The server and its login credentials.
-    pub server: PostgresServer,
+    pub server: DatabaseServer,
     /// The operation to perform.
-    pub work: PostgresOperation,
+    pub work: DatabaseOperation,
 }
 
-/// The connection settings of a PostgreSQL server.
+/// The connection settings of a database server.
 #[derive(Clone, PartialEq, Eq)]
-pub struct PostgresServer {
+pub struct DatabaseServer {
+    /// The connection's `plugin_name`, which selects the driver.
+    pub plugin: &'static str,
     /// Identifies the connection pool.
     pub connection: ConnectionKey,
     /// The connection URL, with placeholders for the user name and password.
@@ -37,9 +42,9 @@ pub struct PostgresServer {
     pub connections_max: u32,
 }
 
-/// An operation on a PostgreSQL server.
+/// An operation on a database server.
 #[derive(Clone, PartialEq, Eq)]
-pub enum PostgresOperation {
+pub enum DatabaseOperation {
     /// Only checks that the login succeeds.
     LogIn,
     /// Like `LogIn`, for a connection that is not in use yet. The session is not pooled.
@@ -68,7 +73,7 @@ pub struct Statements {
 
 /// A database user to revoke.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PostgresUserRevocation {
+pub struct DatabaseUserRevocation {
     /// The user's name.
     pub name: String,
     /// Its revocation statements, with placeholders. Without any, its objects are reassigned and it is dropped.
@@ -79,12 +84,12 @@ pub struct PostgresUserRevocation {
     pub is_retry: bool,
 }
 
-impl PostgresCall {
+impl DatabaseCall {
     /// Returns whether this call makes `other` unnecessary. A call that granted a longer TTL covers
     /// one with a shorter TTL.
     pub fn covers(&self, other: &Self) -> bool {
         match (&self.work, &other.work) {
-            (PostgresOperation::Run(done), PostgresOperation::Run(wanted)) => {
+            (DatabaseOperation::Run(done), DatabaseOperation::Run(wanted)) => {
                 let is_same = |one: &Statements, other: &Statements| {
                     (&one.texts, &one.name, &one.password, one.is_plain)
                         == (&other.texts, &other.name, &other.password, other.is_plain)
@@ -96,9 +101,9 @@ impl PostgresCall {
     }
 }
 
-/// The result of a PostgreSQL call.
+/// The result of a database call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PostgresOutcome {
+pub enum DatabaseOutcome {
     /// The call succeeded.
     Done,
     /// The server rejected the call for the given reason. Nothing changed.
