@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     fields::Field,
+    hooks::CredentialHooks,
     request::{Request, Scope},
     unsupported::Unsupported,
 };
@@ -44,6 +45,9 @@ pub struct Backend {
     /// A task that the active node runs on each mount about once a minute, without a caller. It is
     /// paginated like a list.
     pub periodic: Option<EndpointHandler>,
+    /// Renews, revokes and rotates credentials. Set only for engines that create them in an
+    /// external system.
+    pub credentials: Option<CredentialHooks>,
 }
 
 /// The login behaviour of an auth method.

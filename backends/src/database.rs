@@ -2,9 +2,12 @@
 //! for the name, password and expiry time, which the driver fills in when it executes the call.
 
 use tenure_core::{
+    request_error::RequestError,
     state::ConnectionKey,
     types::{Secret, Ttl},
 };
+
+use crate::refusals::{external_rejection, external_unreachable};
 
 /// The `plugin_name` of PostgreSQL connections.
 pub const POSTGRESQL_PLUGIN: &str = "postgresql-database-plugin";
@@ -110,4 +113,15 @@ pub enum DatabaseOutcome {
     Refused(String),
     /// The server was unreachable or the connection failed, for the given reason.
     Unreachable(String),
+}
+
+impl DatabaseOutcome {
+    /// Converts a failure into the error for the caller.
+    pub(crate) fn check(&self) -> Result<(), RequestError> {
+        match self {
+            Self::Done => Ok(()),
+            Self::Refused(problem) => Err(external_rejection(problem)),
+            Self::Unreachable(problem) => Err(external_unreachable(problem)),
+        }
+    }
 }

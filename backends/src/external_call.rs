@@ -17,6 +17,7 @@ use crate::{
     follow_up::FollowUp,
     intent::IntentRecord,
     lockout::{FailedLogins, LoginAttempt},
+    refusals::UNREACHABLE,
 };
 
 /// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.
@@ -157,6 +158,17 @@ impl ExternalCalls {
             "UNANSWERED",
             "an external call is still pending",
         ))
+    }
+
+    /// Returns the result of a database call.
+    pub(crate) fn call_database(
+        &self,
+        call: DatabaseCall,
+    ) -> Result<&DatabaseOutcome, RequestError> {
+        match self.call(ExternalCall::Database(Box::new(call)))? {
+            ExternalResult::Database(outcome) => Ok(outcome),
+            _ => Err(UNREACHABLE),
+        }
     }
 
     /// Schedules external work for after this plan's transaction commits.

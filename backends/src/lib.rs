@@ -16,6 +16,7 @@ pub mod external_call;
 pub mod fields;
 pub mod follow_up;
 mod help;
+pub mod hooks;
 pub mod https_server;
 pub mod identity;
 pub mod intent;
@@ -44,7 +45,8 @@ mod tests;
 
 pub use audit::{AuditVisibility, AuditedFields};
 pub use backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb};
-pub use credentials::{CredentialRevocation, connections, credential_revocation, renew_credential};
+pub use credentials::{credential_revocation, renew_credential};
+pub use hooks::{CredentialRevocation, DuePasswords};
 pub use locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user};
 pub use lockout::{FailedLogins, LoginAttempt, lock};
 pub use mountable::check_mount;
@@ -52,7 +54,7 @@ pub use periodic::{periodic_mounts, run_periodic};
 pub use records::Record;
 pub use request::{Page, Request, Scope};
 pub use rotation::{
-    DuePasswords, begin_rotation, due_passwords, finish_rotation, mounts_with_passwords,
+    begin_rotation, connections, due_passwords, finish_rotation, mounts_with_passwords,
 };
 pub use route::{Planned, Target, renew_login};
 

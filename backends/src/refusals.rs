@@ -61,3 +61,16 @@ pub(crate) fn too_large() -> RequestError {
 pub(crate) fn bad_page_token() -> RequestError {
     RequestError::argument("page_token", "is not a valid page token")
 }
+
+/// Returns the error for a request that an external system rejected.
+pub(crate) fn external_rejection(problem: &str) -> RequestError {
+    let refusal = RequestError::new(ErrorKind::FailedPrecondition, "SYSTEM_REFUSED", "");
+    refusal.with_message(format!(
+        "the external system rejected the request: {problem}"
+    ))
+}
+
+/// Returns the error for an unreachable external system.
+pub(crate) fn external_unreachable(problem: &str) -> RequestError {
+    UNREACHABLE.with_message(format!("the external system is unreachable: {problem}"))
+}

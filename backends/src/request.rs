@@ -18,7 +18,6 @@ use zeroize::Zeroizing;
 
 use crate::{
     aws::{AwsCall, AwsOutcome, AwsValues},
-    credentials::{external_rejection, external_unreachable},
     database::{DatabaseCall, DatabaseOutcome},
     external_call::{
         Computation, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
@@ -26,7 +25,7 @@ use crate::{
     fields::{Body, Field, is_negative},
     follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
-    refusals::{UNREACHABLE, bad_page_token},
+    refusals::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
 };
 
 /// A computation rejected its input. This is an internal error, because this crate built the input.
@@ -194,10 +193,7 @@ impl<'a> Request<'a> {
     /// # Errors
     /// Fails while the result is pending (see [`Self::call_external`]).
     pub fn call_database(&self, call: DatabaseCall) -> Result<&'a DatabaseOutcome, RequestError> {
-        match self.call_external(ExternalCall::Database(Box::new(call)))? {
-            ExternalResult::Database(outcome) => Ok(outcome),
-            _ => Err(UNREACHABLE),
-        }
+        self.calls.call_database(call)
     }
 
     /// Returns the values in the response to an AWS call.

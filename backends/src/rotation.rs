@@ -10,19 +10,12 @@ use tenure_core::{
 };
 
 use crate::{
-    credentials::with_mount_scope,
+    credentials::{hooks, with_hooks},
     database::DatabaseServer,
     follow_up::{PasswordOwner, Rotation, RotationOutcome},
-    secrets::database,
+    hooks::{DuePasswords, RotationHooks, ScanPage},
+    request::Scope,
 };
-
-/// Passwords that are due for rotation, in rotation order.
-pub struct DuePasswords {
-    /// The connection through which they are all rotated.
-    pub server: DatabaseServer,
-    /// The connection and static roles that own the passwords.
-    pub owners: Vec<PasswordOwner>,
-}
 
 /// Returns the mounts that may have passwords to rotate.
 ///
@@ -31,8 +24,24 @@ pub struct DuePasswords {
 pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let is_open = |mount: &&MountRecord| mount.backend == database::BACKEND.name && !mount.closing;
-    Ok(mounts.filter(is_open).map(|mount| mount.id).collect())
+    let rotates = |mount: &MountRecord| hooks(mount).is_some_and(|hooks| hooks.rotate.is_some());
+    let open = mounts.filter(|mount| rotates(mount) && !mount.closing);
+    Ok(open.map(|mount| mount.id).collect())
+}
+
+/// Returns the connections in one page of a mount's records, and the cursor for the next page, if
+/// any.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn connections(
+    context: Context<'_>,
+    mount: MountId,
+    after: Option<BackendKey>,
+) -> Result<ScanPage<DatabaseServer>, RequestError> {
+    with_rotation_hooks(context, mount, |hooks, scope| {
+        (hooks.connections)(scope, after)
+    })
 }
 
 /// Returns the due passwords in one page of a mount's records, and the cursor for the next page, if
@@ -44,9 +53,8 @@ pub fn due_passwords(
     context: Context<'_>,
     mount: MountId,
     after: Option<BackendKey>,
-) -> Result<(Vec<DuePasswords>, Option<BackendKey>), RequestError> {
-    let due = with_mount_scope(context, mount, |scope| database::due(scope, after))?;
-    due.unwrap_or_else(|| Ok((Vec::new(), None)))
+) -> Result<ScanPage<DuePasswords>, RequestError> {
+    with_rotation_hooks(context, mount, |hooks, scope| (hooks.due)(scope, after))
 }
 
 /// Starts a password's rotation, if it is still due.
@@ -58,10 +66,9 @@ pub fn begin_rotation(
     owner: &PasswordOwner,
     random: &mut dyn Random,
 ) -> Result<Option<(Txn, Rotation)>, RequestError> {
-    let begun = with_mount_scope(context, owner.mount, |scope| {
-        database::begin_due(scope, owner, random)
-    })?;
-    begun.unwrap_or(Ok(None))
+    with_rotation_hooks(context, owner.mount, |hooks, scope| {
+        (hooks.begin)(scope, owner, random)
+    })
 }
 
 /// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
@@ -75,8 +82,20 @@ pub fn finish_rotation(
     outcome: RotationOutcome,
     random: &mut dyn Random,
 ) -> Result<Option<Txn>, RequestError> {
-    let finished = with_mount_scope(context, owner.mount, |scope| {
-        database::finish(scope, (owner, started_at), outcome, random)
+    with_rotation_hooks(context, owner.mount, |hooks, scope| {
+        (hooks.finish)(scope, (owner, started_at), outcome, random)
+    })
+}
+
+/// Runs `f` with a mount's rotation hooks. Returns an empty result if the mount no longer exists or
+/// rotates no passwords.
+fn with_rotation_hooks<T: Default>(
+    context: Context<'_>,
+    mount: MountId,
+    f: impl FnOnce(&RotationHooks, &Scope<'_>) -> Result<T, RequestError>,
+) -> Result<T, RequestError> {
+    let result = with_hooks(context, mount, |hooks, scope| {
+        hooks.rotate.as_ref().map(|hooks| f(hooks, scope))
     })?;
-    finished.unwrap_or(Ok(None))
+    result.flatten().unwrap_or_else(|| Ok(T::default()))
 }

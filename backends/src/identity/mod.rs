@@ -192,6 +192,7 @@ pub static BACKEND: Backend = Backend {
     no_such_path: NO_SUCH_PATH,
     logins: None,
     periodic: None,
+    credentials: None,
 };
 
 /// Returns a string field, treating an empty string as absent.

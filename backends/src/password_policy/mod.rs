@@ -73,6 +73,7 @@ pub static BACKEND: Backend = Backend {
     no_such_path: NO_SUCH_PATH,
     logins: None,
     periodic: None,
+    credentials: None,
 };
 
 /// A stored policy, as its original text.

@@ -178,4 +178,5 @@ pub static BACKEND: Backend = Backend {
         refusal: wrong_credentials("invalid role or secret ID"),
     }),
     periodic: Some(secret_id::delete_expired),
+    credentials: None,
 };

@@ -139,4 +139,5 @@ pub static BACKEND: Backend = Backend {
         renew: login::renew,
     }),
     periodic: None,
+    credentials: None,
 };

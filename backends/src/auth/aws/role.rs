@@ -10,10 +10,10 @@ use crate::{
     auth::token_fields::TokenFields,
     aws::{AwsAction, AwsCall, AwsOperation, AwsValues},
     backend::Reply,
-    credentials::external_unreachable,
     fields::{Field, FieldKind},
     records::Record,
     refusals::NOT_FOUND,
+    refusals::external_unreachable,
     request::{Request, Scope},
 };
 

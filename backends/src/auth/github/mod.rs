@@ -131,6 +131,7 @@ pub static BACKEND: Backend = Backend {
     no_such_path: NO_SUCH_PATH,
     logins: Some(LOGINS),
     periodic: None,
+    credentials: None,
 };
 
 const LOGINS: LoginSupport = LoginSupport {

@@ -112,6 +112,7 @@ pub static BACKEND: Backend = Backend {
         renew,
     }),
     periodic: None,
+    credentials: None,
 };
 
 /// The data stored with a token for renewal. The service account token may expire long before a

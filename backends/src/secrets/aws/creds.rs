@@ -18,10 +18,11 @@ use super::{
 use crate::{
     aws::{AwsAction, AwsCall, AwsCredentialSteps, AwsOperation, AwsUserRevocation, AwsValues},
     backend::Reply,
-    credentials::external_unreachable,
     fields::{Field, FieldKind},
+    hooks::CredentialRevocation,
     limits::{AWS_MISSING_USER_MS_MAX, AWS_STS_TTL_S_DEFAULT},
     name_template,
+    refusals::external_unreachable,
     request::{Request, Scope},
 };
 
@@ -344,16 +345,16 @@ fn session_name(
 }
 
 /// Returns how to revoke the IAM user of a credential record.
-pub(crate) fn revocation(
+pub(super) fn revocation(
     scope: &Scope<'_>,
     record: &CredentialRecord,
-) -> Result<AwsUserRevocation, RequestError> {
+) -> Result<CredentialRevocation, RequestError> {
     let user = decode_user(record)?;
     let propagated_at = record.created.saturating_add_ms(AWS_MISSING_USER_MS_MAX);
-    Ok(AwsUserRevocation {
+    Ok(CredentialRevocation::Aws(AwsUserRevocation {
         account: RootConfig::load(scope)?.account(),
         name: user.name,
         account_id: user.account,
         missing_means_deleted: propagated_at <= scope.context.now,
-    })
+    }))
 }

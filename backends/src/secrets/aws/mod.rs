@@ -14,11 +14,10 @@ use crate::{
         AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
     },
     backend::{Backend, Endpoint, MountKind, Verb},
+    hooks::CredentialHooks,
     refusals::NO_SUCH_PATH,
     unsupported::Unsupported,
 };
-
-pub(crate) use self::creds::revocation;
 
 /// Configuration fields shared with the AWS auth method.
 pub(crate) mod settings {
@@ -151,4 +150,11 @@ pub static BACKEND: Backend = Backend {
     no_such_path: NO_SUCH_PATH,
     logins: None,
     periodic: Some(rotation::tidy),
+    credentials: Some(CredentialHooks {
+        // IAM users have no expiry time.
+        renew: None,
+        revoke: creds::revocation,
+        // AWS generates the root key, so `config/rotate-root` and the periodic task rotate it.
+        rotate: None,
+    }),
 };

@@ -71,6 +71,7 @@ pub static BACKEND: Backend = Backend {
     no_such_path: UNSUPPORTED,
     logins: None,
     periodic: None,
+    credentials: None,
 };
 
 /// Batch tokens have no stored state.

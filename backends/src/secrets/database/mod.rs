@@ -25,13 +25,14 @@ use tenure_core::{
     types::{Path, Secret, Ttl, TtlRequest},
 };
 
-pub(crate) use self::rotation::{begin_due, due, finish};
 use self::{connection::Connection, role::Role, rotation::check_server};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     database::{
         DatabaseCall, DatabaseOperation, DatabaseServer, DatabaseUserRevocation, Statements,
     },
+    external_call::ExternalCalls,
+    hooks::{CredentialHooks, CredentialRevocation, RotationHooks, ScanPage},
     records::{self, Record},
     refusals::NO_SUCH_PATH,
     request::{Request, Scope},
@@ -167,6 +168,16 @@ pub static BACKEND: Backend = Backend {
     no_such_path: NO_SUCH_PATH,
     logins: None,
     periodic: None,
+    credentials: Some(CredentialHooks {
+        renew: Some(renew),
+        revoke: revocation,
+        rotate: Some(RotationHooks {
+            connections: servers,
+            due: rotation::due,
+            begin: rotation::begin_due,
+            finish: rotation::finish,
+        }),
+    }),
 };
 
 /// The data needed to renew and revoke a user, even if its role is changed or deleted.
@@ -252,10 +263,10 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 /// Returns the connections in one page of the mount's records, and the cursor for the next page.
-pub(crate) fn servers(
+fn servers(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<(Vec<DatabaseServer>, Option<BackendKey>), RequestError> {
+) -> Result<ScanPage<DatabaseServer>, RequestError> {
     let rows = rotation::page(scope, after)?;
     let mut servers = Vec::new();
     for row in rows.iter().filter(|row| row.key.kind == Connection::KIND) {
@@ -265,19 +276,20 @@ pub(crate) fn servers(
     Ok((servers, rows.last().map(|row| row.key)))
 }
 
-/// Returns the call that makes a user valid for `ttl` from now.
-pub(crate) fn renew(
+/// Makes a user valid for `ttl` from now.
+fn renew(
     scope: &Scope<'_>,
     record: &CredentialRecord,
     ttl: Ttl,
-) -> Result<DatabaseCall, RequestError> {
+    calls: &ExternalCalls,
+) -> Result<(), RequestError> {
     let user = IssuedUser::from_record(record)?;
     let connection = Connection::load(scope, &record.connection)?;
     let mut texts = statement_list::decode(&user.renewal);
     if texts.is_empty() {
         texts.push(RENEW.to_owned());
     }
-    Ok(DatabaseCall {
+    let call = DatabaseCall {
         server: connection.server(scope, &record.connection),
         work: DatabaseOperation::Run(Statements {
             texts,
@@ -286,14 +298,15 @@ pub(crate) fn renew(
             is_plain: false,
             ttl: Some(ttl),
         }),
-    })
+    };
+    calls.call_database(call)?.check()
 }
 
 /// Returns the server on which to revoke a user, and how to revoke it.
-pub(crate) fn revocation(
+fn revocation(
     scope: &Scope<'_>,
     record: &CredentialRecord,
-) -> Result<(DatabaseServer, DatabaseUserRevocation), RequestError> {
+) -> Result<CredentialRevocation, RequestError> {
     let user = IssuedUser::from_record(record)?;
     let connection = Connection::load(scope, &record.connection)?;
     let lease = record.lease.text();
@@ -306,5 +319,6 @@ pub(crate) fn revocation(
         name: user.name,
         texts: statement_list::decode(&user.revocation),
     };
-    Ok((connection.server(scope, &record.connection), revocation))
+    let server = connection.server(scope, &record.connection);
+    Ok(CredentialRevocation::Database(server, revocation))
 }

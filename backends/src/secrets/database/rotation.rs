@@ -17,12 +17,11 @@ use super::{
 };
 use crate::{
     backend::Reply,
-    credentials::{external_rejection, external_unreachable},
-    database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
+    database::{DatabaseCall, DatabaseOperation, DatabaseServer},
     follow_up::{FollowUp, PasswordOwner, PasswordProbes, Rotation, RotationOutcome},
+    hooks::{DuePasswords, ScanPage},
     records::{self, Record},
     request::{Request, Scope},
-    rotation::DuePasswords,
 };
 
 /// Checks that the database accepts a login, before anything is started.
@@ -34,11 +33,7 @@ pub(super) fn check_server(
         server: server.clone(),
         work: DatabaseOperation::LogIn,
     };
-    match request.call_database(call)? {
-        DatabaseOutcome::Done => Ok(()),
-        DatabaseOutcome::Refused(problem) => Err(external_rejection(problem)),
-        DatabaseOutcome::Unreachable(problem) => Err(external_unreachable(problem)),
-    }
+    request.call_database(call)?.check()
 }
 
 /// Rotates the password of the connection's user. The new password is never returned.
@@ -116,10 +111,10 @@ pub(super) fn page(
 }
 
 /// Returns the passwords that are due for rotation in one page of the mount's records.
-pub(crate) fn due(
+pub(super) fn due(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<(Vec<DuePasswords>, Option<BackendKey>), RequestError> {
+) -> Result<ScanPage<DuePasswords>, RequestError> {
     let (now, rows) = (scope.context.now, page(scope, after)?);
     let mut due: BTreeMap<String, DuePasswords> = BTreeMap::new();
     for row in &rows {
@@ -162,7 +157,7 @@ pub(crate) fn due(
 
 /// Starts a rotation that is due. For a static role, it sets the new password. For a connection, it
 /// only checks the outcome of the last attempt, since no caller requested a rotation.
-pub(crate) fn begin_due(
+pub(super) fn begin_due(
     scope: &Scope<'_>,
     owner: &PasswordOwner,
     random: &mut dyn Random,
@@ -201,7 +196,7 @@ pub(crate) fn begin_due(
 
 /// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
 /// is stale.
-pub(crate) fn finish(
+pub(super) fn finish(
     scope: &Scope<'_>,
     (owner, started_at): (&PasswordOwner, UnixMillis),
     outcome: RotationOutcome,

@@ -53,6 +53,7 @@ pub static V1: Backend = Backend {
     no_such_path: UNSUPPORTED,
     logins: None,
     periodic: None,
+    credentials: None,
 };
 
 const SECRET: Field = Field::others("Fields of the secret. At least one is required.")

@@ -60,4 +60,5 @@ pub static BACKEND: Backend = Backend {
     no_such_path: NO_SUCH_PATH,
     logins: None,
     periodic: None,
+    credentials: None,
 };

@@ -372,4 +372,5 @@ pub static BACKEND: Backend = Backend {
     no_such_path: NO_SUCH_PATH,
     logins: None,
     periodic: Some(rotate_due),
+    credentials: None,
 };

@@ -181,6 +181,7 @@ pub static V2: Backend = Backend {
     ),
     logins: None,
     periodic: None,
+    credentials: None,
 };
 
 const VERSION: Field = Field::new("version", Number, "Version to read, or 0 for the latest.");

@@ -1,0 +1,80 @@
+//! The hooks through which the active node renews, revokes and rotates what a backend has created
+//! in an external system. Like endpoint handlers, they only plan: they may run again on a newer
+//! state, and have no side effects.
+
+use tenure_core::{
+    random::Random,
+    request_error::RequestError,
+    state::{BackendKey, CredentialRecord, Txn},
+    types::{Ttl, UnixMillis},
+};
+
+use crate::{
+    aws::AwsUserRevocation,
+    database::{DatabaseServer, DatabaseUserRevocation},
+    external_call::ExternalCalls,
+    follow_up::{PasswordOwner, Rotation, RotationOutcome},
+    request::Scope,
+};
+
+/// The hooks of a backend that issues credentials in an external system.
+pub struct CredentialHooks {
+    /// Updates a credential's expiry time. `None` if the external system stores no expiry time.
+    pub renew: Option<RenewHook>,
+    /// Returns how to revoke a credential.
+    pub revoke: RevokeHook,
+    /// Rotates passwords. `None` if the backend stores none.
+    pub rotate: Option<RotationHooks>,
+}
+
+/// The hooks of a backend that stores database connections and rotates their passwords.
+pub struct RotationHooks {
+    /// Lists the connections, which are searched for users without a lease after a restore.
+    pub connections: ScanHook<DatabaseServer>,
+    /// Lists the passwords that are due for rotation.
+    pub due: ScanHook<DuePasswords>,
+    /// Starts a password's rotation, if it is still due.
+    pub begin: BeginRotationHook,
+    /// Records the outcome of the attempt that started at the given time, unless it is stale.
+    pub finish: FinishRotationHook,
+}
+
+/// Makes a credential valid for the given TTL from now.
+pub type RenewHook =
+    fn(&Scope<'_>, &CredentialRecord, Ttl, &ExternalCalls) -> Result<(), RequestError>;
+/// See [`CredentialHooks::revoke`].
+pub type RevokeHook =
+    fn(&Scope<'_>, &CredentialRecord) -> Result<CredentialRevocation, RequestError>;
+/// Scans one page of a mount's records, starting after the given key.
+pub type ScanHook<T> = fn(&Scope<'_>, Option<BackendKey>) -> Result<ScanPage<T>, RequestError>;
+/// The items found in one page of records, and the cursor for the next page, if any.
+pub type ScanPage<T> = (Vec<T>, Option<BackendKey>);
+/// See [`RotationHooks::begin`].
+pub type BeginRotationHook = fn(
+    &Scope<'_>,
+    &PasswordOwner,
+    &mut dyn Random,
+) -> Result<Option<(Txn, Rotation)>, RequestError>;
+/// See [`RotationHooks::finish`].
+pub type FinishRotationHook = fn(
+    &Scope<'_>,
+    (&PasswordOwner, UnixMillis),
+    RotationOutcome,
+    &mut dyn Random,
+) -> Result<Option<Txn>, RequestError>;
+
+/// Describes how to revoke an external credential.
+pub enum CredentialRevocation {
+    /// A database user.
+    Database(DatabaseServer, DatabaseUserRevocation),
+    /// An IAM user.
+    Aws(AwsUserRevocation),
+}
+
+/// Passwords that are due for rotation, in rotation order.
+pub struct DuePasswords {
+    /// The connection through which they are all rotated.
+    pub server: DatabaseServer,
+    /// The connection and static roles that own the passwords.
+    pub owners: Vec<PasswordOwner>,
+}
