@@ -59,6 +59,16 @@ pub enum DatabaseOperation {
     Run(Statements),
 }
 
+impl DatabaseOperation {
+    /// Returns the statements to execute, or `None` if the operation only logs in.
+    pub fn statements(&self) -> Option<&Statements> {
+        match self {
+            Self::Run(statements) => Some(statements),
+            Self::LogIn | Self::TestConnection | Self::CheckAdmin => None,
+        }
+    }
+}
+
 /// SQL statements for one user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Statements {

@@ -3,23 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_backends::{
-    Page,
-    external_call::{ExternalCall, ExternalCalls, ExternalResult},
-    periodic_mounts, run_periodic,
-};
+use tenure_backends::{Page, external_call::ExternalCalls, periodic_mounts, run_periodic};
 use tenure_core::{state::View, types::MountId};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    effects::{
-        credentials::{CredentialManager, write_intent_record},
-        https, service_account,
-    },
+    effects::{calls, credentials::CredentialManager},
     error::Error,
     limits::{PERIODIC_PAGE_ROWS, PERIODIC_WORK_MS},
-    pipeline::compute_blocking,
     random::SystemRandom,
     state::State,
 };
@@ -109,40 +101,8 @@ async fn run_page(
             committed?;
             return Ok(next);
         };
-        let result = execute_call(&external_call, state, credentials).await?;
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        let result = calls::execute(&external_call, state, &credentials.drivers, deadline).await?;
         results.add(external_call, result);
     }
-}
-
-/// Executes an external call. No client is waiting, so computations use at most one CPU.
-async fn execute_call(
-    external_call: &ExternalCall,
-    state: &State,
-    credentials: &CredentialManager,
-) -> Result<ExternalResult, Error> {
-    Ok(match external_call {
-        ExternalCall::Compute { work, input } => {
-            ExternalResult::Computed(compute_blocking(*work, input.clone(), ()).await?)
-        }
-        ExternalCall::ComputeParts { work, inputs } => {
-            let mut outputs = Vec::with_capacity(inputs.len());
-            for input in inputs {
-                outputs.push(compute_blocking(*work, input.clone(), ()).await?);
-            }
-            ExternalResult::ComputedParts(outputs)
-        }
-        ExternalCall::Https(request) => https::send(request, Instant::now() + STEP_TIMEOUT).await,
-        ExternalCall::ServiceAccount => {
-            ExternalResult::ServiceAccount(service_account::read().await)
-        }
-        ExternalCall::Database(call) => {
-            let deadline = Instant::now() + STEP_TIMEOUT;
-            ExternalResult::Database(credentials.databases.call(call, deadline).await)
-        }
-        ExternalCall::Aws(call) => {
-            let deadline = Instant::now() + STEP_TIMEOUT;
-            ExternalResult::Aws(credentials.aws.call(call, deadline).await)
-        }
-        ExternalCall::WriteIntent(note) => write_intent_record(state, note).await?,
-    })
 }

@@ -1,5 +1,5 @@
-//! Creates and revokes credentials in external systems, and tracks which systems are unreachable.
-//! `queue` processes the revocation queue.
+//! Coordinates the tasks that act on credentials in external systems, and tracks which systems are
+//! unreachable. `queue` processes the revocation queue.
 
 mod queue;
 
@@ -9,13 +9,7 @@ use std::{
     time::Duration,
 };
 
-use tenure_backends::{
-    CredentialRevocation, database::DatabaseOutcome, external_call::ExternalResult,
-    follow_up::CreateCredential, intent::IntentRecord,
-};
 use tenure_core::{
-    barrier::NameChain,
-    lease::credential::CreationOutcome,
     quota,
     random::Random,
     state::{ConnectionKey, Txn},
@@ -25,13 +19,9 @@ use tokio::{
     sync::{Notify, watch},
     time::Instant,
 };
-use zeroize::Zeroizing;
 
 pub use self::queue::start;
-use super::{
-    aws::AwsClient,
-    postgres::{ClusterId, DatabasePools},
-};
+use super::registry::Drivers;
 use crate::{
     error::Error,
     limits::{DATABASE_RETRY_MS_MAX, DATABASE_RETRY_MS_MIN},
@@ -47,10 +37,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// State shared by the tasks that create credentials, revoke them, or wait for their revocation.
 #[derive(Default)]
 pub struct CredentialManager {
-    /// Connections to databases.
-    pub databases: DatabasePools,
-    /// The AWS client.
-    pub aws: AwsClient,
+    /// The drivers for external systems.
+    pub drivers: Drivers,
     /// Wakes the revocation worker.
     wake: Notify,
     /// Signals that a revocation succeeded or failed.
@@ -70,65 +58,7 @@ struct Outage {
     backoff: Duration,
 }
 
-/// The result of creating a credential. It has no `Debug`, because it may hold secrets.
-pub enum CreationResult {
-    /// The credential was created. Holds any secrets that the external system generated, as a JSON
-    /// object.
-    Done(Option<Zeroizing<Vec<u8>>>),
-    /// The external system rejected the request.
-    Rejected(String),
-    /// The external system did not respond.
-    Unreachable(String),
-}
-
 impl CredentialManager {
-    /// Creates a credential, provided that `is_in_time` holds when the request is sent. Also
-    /// returns whether the credential now exists.
-    pub async fn create(
-        &self,
-        (spec, lease, cluster): (&CreateCredential, &NameChain, Option<ClusterId>),
-        is_in_time: &(dyn Fn() -> bool + Sync),
-        deadline: Instant,
-    ) -> (CreationResult, CreationOutcome) {
-        match spec {
-            CreateCredential::Aws(spec) => self.aws.create(spec, is_in_time, deadline).await,
-            CreateCredential::Database(call) => {
-                let (result, created) = self
-                    .databases
-                    .create(call, (lease, cluster), is_in_time, deadline)
-                    .await;
-                let result = match result {
-                    DatabaseOutcome::Done => CreationResult::Done(None),
-                    DatabaseOutcome::Refused(problem) => CreationResult::Rejected(problem),
-                    DatabaseOutcome::Unreachable(problem) => CreationResult::Unreachable(problem),
-                };
-                (result, created)
-            }
-        }
-    }
-
-    /// Revokes credentials of one connection. Returns one entry per credential: `None` if it was
-    /// revoked, or else the error. Trailing credentials that were not processed have no entry.
-    async fn revoke(
-        &self,
-        credentials: &[CredentialRevocation],
-    ) -> Result<Vec<Option<String>>, String> {
-        let (mut servers, mut users, mut aws_users) = (Vec::new(), Vec::new(), Vec::new());
-        for credential in credentials {
-            match credential {
-                CredentialRevocation::Database(server, user) => {
-                    servers.push(server);
-                    users.push(user.clone());
-                }
-                CredentialRevocation::Aws(user) => aws_users.push(user.clone()),
-            }
-        }
-        match servers.last() {
-            Some(server) => self.databases.revoke(server, &users).await,
-            None => self.aws.revoke(&aws_users).await,
-        }
-    }
-
     /// Wakes the revocation worker. Apply calls this just before a newly queued revocation becomes
     /// readable.
     pub fn notify_queued(&self) {
@@ -143,7 +73,9 @@ impl CredentialManager {
     /// Retries these connections immediately, because a caller is waiting for their revocations.
     pub fn retry_now(&self, connections: &[ConnectionKey]) {
         for connection in connections {
-            self.databases.retry_now(connection);
+            for driver in self.drivers.databases() {
+                driver.retry_now(connection);
+            }
             if let Some(outage) = self.outages().get_mut(connection) {
                 outage.retry_at = Instant::now();
             }
@@ -182,7 +114,9 @@ impl CredentialManager {
 
     /// Drops idle connections and stale outages.
     fn sweep(&self) {
-        self.databases.sweep();
+        for driver in self.drivers.databases() {
+            driver.sweep();
+        }
         // A connection with pending revocations would have been retried by now.
         self.outages()
             .retain(|_, outage| outage.retry_at.elapsed() < SWEEP_INTERVAL);
@@ -209,16 +143,4 @@ pub async fn commit(state: &State, rule: TxnPlanner<'_>) -> Result<bool, Error> 
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });
     committed.await
-}
-
-/// Commits the intent record that a backend needs before it continues.
-///
-/// # Errors
-/// The state cannot be written in time, or the mount no longer exists.
-pub async fn write_intent_record(
-    state: &State,
-    intent: &IntentRecord,
-) -> Result<ExternalResult, Error> {
-    commit(state, &|context, random| Ok(intent.plan(context, random)?)).await?;
-    Ok(intent.committed_result())
 }

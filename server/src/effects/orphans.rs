@@ -5,7 +5,7 @@
 //! marked users that have no lease and drops them. The marker names this cluster, because the
 //! cluster that the snapshot came from may still be running and using its own users.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
 
 use tenure_backends::{
     connections,
@@ -13,7 +13,6 @@ use tenure_backends::{
     mounts_with_passwords,
 };
 use tenure_core::{
-    barrier::NameChain,
     state::{ConnectionKey, Credentials as Records, ExpirationHolds, RestoreMarks, View},
     token::Context,
 };
@@ -29,9 +28,6 @@ use crate::{
 
 /// The timeout for one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A database user's name, and the key of the lease that it was created for.
-pub(super) type MarkedUser = (String, NameChain);
 
 /// Spawns the search, which runs until it completes or `deactivated` is cancelled. A restore starts
 /// a new activation, and so a new search.
@@ -76,18 +72,19 @@ struct OrphanSearch {
 
 impl OrphanSearch {
     async fn search_all(&self, done: &mut BTreeSet<ConnectionKey>) -> Result<SearchOutcome, Error> {
-        let (is_restored, is_held, mounts) = self
-            .read_state(|context| {
-                let is_restored = context.view.peek_row::<RestoreMarks>(&())?.is_some();
-                let is_held = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
-                Ok((is_restored, is_held, mounts_with_passwords(context)?))
-            })
-            .await?;
-        match (is_restored, is_held) {
-            (false, _) => return Ok(SearchOutcome::Complete),
-            (true, true) => return Ok(SearchOutcome::Held),
-            (true, false) => {}
-        }
+        let start = self.read_state(|context| {
+            if context.view.peek_row::<RestoreMarks>(&())?.is_none() {
+                return Ok(ControlFlow::Break(SearchOutcome::Complete));
+            }
+            if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
+                return Ok(ControlFlow::Break(SearchOutcome::Held));
+            }
+            Ok(ControlFlow::Continue(mounts_with_passwords(context)?))
+        });
+        let mounts = match start.await? {
+            ControlFlow::Break(outcome) => return Ok(outcome),
+            ControlFlow::Continue(mounts) => mounts,
+        };
         let mut outcome = SearchOutcome::Complete;
         for mount in mounts {
             let mut after = None;
@@ -120,12 +117,12 @@ impl OrphanSearch {
 
     /// Drops the users that were created through this connection and have no lease.
     async fn drop_orphans(&self, server: &DatabaseServer) -> Result<(), String> {
-        let databases = &self.credentials.databases;
+        let driver = self.credentials.drivers.database(server)?;
         let (mut after, mut problem) = (String::new(), None);
         loop {
             let deadline = Instant::now() + STEP_TIMEOUT;
             let cluster = self.state.node.cluster_id();
-            let marked = databases.list_marked_users((server, cluster), &after, deadline);
+            let marked = driver.list_users(server, cluster, &after, deadline);
             let marked = marked.await?;
             let Some((last, _)) = marked.last() else {
                 return problem.map_or(Ok(()), Err);
@@ -154,7 +151,7 @@ impl OrphanSearch {
             });
             let orphans = orphans.await.map_err(|error| error.message)?;
             for users in orphans.chunks(CREDENTIAL_REVOCATION_BATCH) {
-                let results = databases.revoke(server, users).await?;
+                let results = driver.drop_users(server, users).await?;
                 let gone = results.iter().filter(|refused| refused.is_none()).count();
                 tracing::info!(gone, "dropped database users without a lease");
                 let late = (results.len() < users.len())

@@ -188,14 +188,16 @@ impl RotationDeps {
             server: due.server,
             work: DatabaseOperation::LogIn,
         };
-        let databases = &self.credentials.databases;
+        let drivers = &self.credentials.drivers;
         let mut attempts: Vec<RotationAttempt> = due
             .owners
             .into_iter()
             .map(|target| (target, false))
             .collect();
         for (target, is_changed) in &mut attempts {
-            let reached = databases.call(&call, Instant::now() + STEP_TIMEOUT).await;
+            let reached = drivers
+                .call_database(&call, Instant::now() + STEP_TIMEOUT)
+                .await;
             if reached != DatabaseOutcome::Done {
                 break;
             }
@@ -240,7 +242,11 @@ pub async fn rotate(
     credentials: &CredentialManager,
     rotation: &Rotation,
 ) -> Result<(), Error> {
-    let (node, databases) = (&state.node, &credentials.databases);
+    let (node, server) = (&state.node, &rotation.call.server);
+    let driver = credentials
+        .drivers
+        .database(server)
+        .map_err(Error::internal)?;
     let latest = rotation.started_at.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
     // If this node stops being active, the next active node can resume the rotation.
     let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
@@ -250,8 +256,9 @@ pub async fn rotate(
     let attempt_end =
         Instant::now() + Duration::from_millis(attempt_end.saturating_sub(node.cluster_time_ms()));
     let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-    let (result, applied) = databases
-        .rotate(&rotation.call, &is_in_time, deadline)
+    let user = rotation.call.work.statements();
+    let (result, applied) = driver
+        .set_password(server, user, &is_in_time, deadline)
         .await;
     let outcome = match (&rotation.probes, applied) {
         (_, CreationOutcome::NotCreated) => RotationOutcome::Untouched,
@@ -260,9 +267,9 @@ pub async fn rotate(
             RotationOutcome::Changed
         }
         (None, CreationOutcome::Finished) => RotationOutcome::Untouched,
-        (Some(proofs), CreationOutcome::Finished) => {
-            let next = databases.accepts_password(&proofs.next, attempt_end).await;
-            let old = databases.accepts_password(&proofs.old, attempt_end).await;
+        (Some(probes), CreationOutcome::Finished) => {
+            let next = driver.accepts_password(&probes.next, attempt_end).await;
+            let old = driver.accepts_password(&probes.old, attempt_end).await;
             let is_set =
                 result == DatabaseOutcome::Done && rotation.call.work != DatabaseOperation::LogIn;
             verified_outcome(is_set, old, next)

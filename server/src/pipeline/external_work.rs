@@ -14,7 +14,6 @@ use tenure_backends::{
 use tenure_edge::listen::Applied;
 use tokio::{
     sync::Semaphore,
-    task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
@@ -24,8 +23,8 @@ use zeroize::Zeroizing;
 use super::Context;
 use crate::{
     effects::{
-        credentials::{CredentialManager, write_intent_record},
-        https, service_account,
+        calls::{self, compute_blocking},
+        credentials::CredentialManager,
     },
     error::Error,
     limits::{COMPUTATIONS_WAITING_MAX, SHORT_COMPUTATIONS_WAITING_MAX},
@@ -100,21 +99,7 @@ impl ExternalWork {
                 let outputs = self.compute(&self.short, *work, inputs.clone(), claim, context);
                 Ok(ExternalResult::ComputedParts(outputs.await?))
             }
-            ExternalCall::Https(request) => Ok(https::send(request, context.deadline).await),
-            ExternalCall::ServiceAccount => Ok(ExternalResult::ServiceAccount(
-                service_account::read().await,
-            )),
-            ExternalCall::Database(call) => {
-                let databases = &self.credentials.databases;
-                Ok(ExternalResult::Database(
-                    databases.call(call, context.deadline).await,
-                ))
-            }
-            ExternalCall::Aws(call) => {
-                let aws = &self.credentials.aws;
-                Ok(ExternalResult::Aws(aws.call(call, context.deadline).await))
-            }
-            ExternalCall::WriteIntent(intent) => write_intent_record(state, intent).await,
+            call => calls::execute(call, state, &self.credentials.drivers, context.deadline).await,
         }
     }
 
@@ -148,21 +133,6 @@ impl ExternalWork {
         }
         Ok(outputs)
     }
-}
-
-/// Runs a computation on the blocking thread pool. `held` is dropped when it finishes.
-pub(crate) async fn compute_blocking(
-    work: Computation,
-    input: Zeroizing<Vec<u8>>,
-    held: impl Send + 'static,
-) -> Result<Output, Error> {
-    let computed = spawn_blocking(move || {
-        let _held = held;
-        (work.run)(&input)
-    });
-    computed
-        .await
-        .map_err(|_| Error::internal("computation failed unexpectedly"))
 }
 
 /// Longer than any node's uptime.

@@ -10,9 +10,7 @@ use std::{
     time::Duration,
 };
 
-use tenure_backends::follow_up::{
-    AwaitedRevocation, CreateCredential, FollowUp, PendingCredential,
-};
+use tenure_backends::follow_up::{AwaitedRevocation, FollowUp, PendingCredential};
 use tenure_core::{
     dedupe::SavedResponse,
     lease::credential::{self, CreationOutcome, PendingRevocations, RevocationTarget},
@@ -30,13 +28,14 @@ use zeroize::Zeroizing;
 use super::{AnyCall, CallResponse, Context, Pipeline, deferred_response::DeferredResponse};
 use crate::{
     effects::{
-        credentials::{CreationResult, CredentialManager, TxnPlanner, commit},
+        credentials::{CredentialManager, TxnPlanner, commit},
+        driver::CreationResult,
         passwords,
+        registry::Drivers,
     },
     error::Error,
     limits::{
-        ACTIVE_WAIT_MARGIN_MS_MAX, AWS_ISSUE_BEGIN_MS_MAX, CREDENTIAL_REVOCATION_WAIT_MS_MAX,
-        DATABASE_ISSUE_BEGIN_MS_MAX, DATABASE_STATEMENT_MS_MAX,
+        ACTIVE_WAIT_MARGIN_MS_MAX, CREDENTIAL_REVOCATION_WAIT_MS_MAX, DATABASE_STATEMENT_MS_MAX,
     },
     periodic,
     state::State,
@@ -92,7 +91,9 @@ impl Pipeline {
                 }
             }
             FollowUp::Reset(connection) => {
-                credentials.databases.reset(&connection);
+                for driver in credentials.drivers.databases() {
+                    driver.reset(&connection);
+                }
                 Ok(response)
             }
             FollowUp::Periodic(mount) => {
@@ -129,19 +130,17 @@ type IssueOutcome = Result<Option<SavedResponse>, Error>;
 
 impl IssueTask {
     async fn run(self, caller: oneshot::Sender<IssueOutcome>) {
-        let begin_ms_max = match self.issue.create {
-            CreateCredential::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,
-            CreateCredential::Database(_) => DATABASE_ISSUE_BEGIN_MS_MAX,
-        };
+        let begin_ms_max = Drivers::create_begin_ms_max(&self.issue.create);
         let latest = self.issue.started_at.get() + begin_ms_max;
         let node = &self.state.node;
         // After this time, the next active node may treat the attempt as abandoned.
         let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-        let (creation, lease) = (&self.issue.create, &self.issue.lease);
-        let creation =
-            self.credentials
-                .create((creation, lease, node.cluster_id()), &is_in_time, deadline);
+        let (drivers, marker) = (
+            &self.credentials.drivers,
+            (&self.issue.lease, node.cluster_id()),
+        );
+        let creation = drivers.create(&self.issue.create, marker, &is_in_time, deadline);
         let (result, created) = creation.await;
         // With a request ID, a caller that has disconnected can still fetch the response.
         let is_wanted = !caller.is_closed() || self.issue.request.is_some();

@@ -38,7 +38,6 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
 use self::decide::Decision;
-pub(crate) use self::external_work::compute_blocking;
 pub use self::{
     all_pages::run_blocking,
     any_call::{AnyCall, AuthorizedCall, CallKind},

@@ -11,7 +11,7 @@ use super::{
     query::{AwsError, send_action},
 };
 use crate::{
-    effects::credentials::CreationResult,
+    effects::driver::CreationResult,
     limits::{AWS_CONCURRENT_USER_DELETIONS, AWS_DELETE_USER_MS_MAX},
 };
 

@@ -45,7 +45,9 @@ pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: Can
         deactivated.run_until_cancelled(worker.run()).await;
         drop(worker);
         credentials.outages().clear();
-        credentials.databases.close();
+        for driver in credentials.drivers.databases() {
+            driver.close();
+        }
     });
 }
 
@@ -262,7 +264,7 @@ impl RevocationDeps {
         };
         if !batch.to_revoke.is_empty() {
             let started_at = UnixMillis::new(self.state.node.cluster_time_ms());
-            let errors = self.credentials.revoke(&batch.to_revoke).await?;
+            let errors = self.credentials.drivers.revoke(&batch.to_revoke).await?;
             if let Some(first_unprocessed) = batch.record_results(errors, started_at) {
                 *last = Some(first_unprocessed);
             }

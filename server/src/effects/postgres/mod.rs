@@ -18,7 +18,7 @@ use std::{
 };
 
 use tenure_backends::database::{
-    DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer, DatabaseUserRevocation,
+    DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, POSTGRESQL_PLUGIN, Statements,
 };
 use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
 use tokio::{
@@ -31,7 +31,7 @@ use self::{
     revocation::IncompleteRevocation,
     session::{Session, SessionError},
 };
-use super::orphans::MarkedUser;
+use super::driver::{ClusterId, DatabaseDriver, IsInTime, MarkedUser};
 use crate::limits::{
     DATABASE_CONNECT_MS_MAX, DATABASE_RETRY_MS_MAX, DATABASE_RETRY_MS_MIN,
     DATABASE_STATEMENT_MS_MAX,
@@ -39,12 +39,9 @@ use crate::limits::{
 
 const TIMED_OUT: &str = "timed out waiting for a response";
 
-/// This cluster's ID. Restoring a snapshot never copies it to another cluster.
-pub type ClusterId = [u8; 16];
-
-/// This node's session pools, one per connection.
+/// The PostgreSQL driver. Holds this node's session pools, one per connection.
 #[derive(Default)]
-pub struct DatabasePools {
+pub struct PostgresDriver {
     pools: Mutex<BTreeMap<ConnectionKey, Arc<Pool>>>,
 }
 
@@ -75,54 +72,35 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl DatabasePools {
-    /// Executes a call.
-    pub async fn call(&self, call: &DatabaseCall, deadline: Instant) -> DatabaseOutcome {
-        if matches!(
-            call.work,
-            DatabaseOperation::TestConnection | DatabaseOperation::CheckAdmin
-        ) {
-            return self.verify(call, deadline).await;
-        }
-        let pool = self.pool(&call.server);
-        let mut pooled = match pool.session(deadline).await {
+#[tonic::async_trait]
+impl DatabaseDriver for PostgresDriver {
+    fn plugin_name(&self) -> &'static str {
+        POSTGRESQL_PLUGIN
+    }
+
+    async fn log_in(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
+        let pool = self.pool(server);
+        // Checking out a session verifies the login.
+        let pooled = match pool.session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
-        let result = match &call.work {
-            // Checking out the session has already verified the login.
-            DatabaseOperation::LogIn
-            | DatabaseOperation::TestConnection
-            | DatabaseOperation::CheckAdmin => Ok(()),
-            DatabaseOperation::Run(changed) => {
-                let text = statements::change(changed);
-                pooled.session.run(&text, deadline).await
-            }
-        };
         pool.release(pooled.session);
-        match result {
-            Ok(()) => DatabaseOutcome::Done,
-            Err(SessionError::ConnectionLost(problem) | SessionError::TimedOut(problem)) => {
-                DatabaseOutcome::Unreachable(problem)
-            }
-            Err(error) => DatabaseOutcome::Refused(error.into_message()),
+        DatabaseOutcome::Done
+    }
+
+    async fn test_connection(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
+        match self.verify(server, deadline).await {
+            Ok(_) => DatabaseOutcome::Done,
+            Err(problem) => DatabaseOutcome::Unreachable(problem),
         }
     }
 
-    /// Verifies a configuration that is not stored yet, on a session outside the pool.
-    async fn verify(&self, call: &DatabaseCall, deadline: Instant) -> DatabaseOutcome {
-        let server = &call.server;
-        let opened = timeout_at(deadline, connect::verify(server)).await;
-        let session = match opened.unwrap_or_else(|_| Err(TIMED_OUT.to_owned().into())) {
-            Ok(session) => session,
-            Err(error) => return DatabaseOutcome::Unreachable(error.problem),
-        };
-        self.retry_now(&server.connection);
-        if call.work != DatabaseOperation::CheckAdmin {
-            return DatabaseOutcome::Done;
-        }
-        let Some(mut session) = session else {
-            return DatabaseOutcome::Unreachable("the server is read-only".to_owned());
+    async fn check_admin(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome {
+        let mut session = match self.verify(server, deadline).await {
+            Ok(Some(session)) => session,
+            Ok(None) => return DatabaseOutcome::Unreachable("the server is read-only".to_owned()),
+            Err(problem) => return DatabaseOutcome::Unreachable(problem),
         };
         let check = statements::check_admin(&server.connection);
         match session.run(&check, deadline).await {
@@ -132,13 +110,7 @@ impl DatabasePools {
         }
     }
 
-    /// Returns whether the server accepts the configured password, or `None` if that cannot be
-    /// determined.
-    pub async fn accepts_password(
-        &self,
-        server: &DatabaseServer,
-        deadline: Instant,
-    ) -> Option<bool> {
+    async fn accepts_password(&self, server: &DatabaseServer, deadline: Instant) -> Option<bool> {
         let pool = lock(&self.pools).get(&server.connection).cloned();
         let cursor = pool.map(|pool| pool.cursor.clone()).unwrap_or_default();
         match timeout_at(deadline, connect::open(server, &cursor)).await {
@@ -148,19 +120,15 @@ impl DatabasePools {
         }
     }
 
-    /// Creates the user for a lease, provided that `is_in_time` holds when the statements are sent.
-    /// Also returns whether the user may now exist.
-    pub async fn create(
+    async fn create_user(
         &self,
-        call: &DatabaseCall,
+        server: &DatabaseServer,
+        user: &Statements,
         (lease, cluster): (&NameChain, Option<ClusterId>),
-        is_in_time: &(dyn Fn() -> bool + Sync),
+        is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome) {
-        let DatabaseOperation::Run(user) = &call.work else {
-            return (DatabaseOutcome::Done, CreationOutcome::NotCreated);
-        };
-        let pool = self.pool(&call.server);
+        let pool = self.pool(server);
         let mut pooled = match pool.session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
@@ -170,7 +138,7 @@ impl DatabasePools {
                 );
             }
         };
-        let mark = statements::mark(cluster, &call.server.connection, Some(lease));
+        let mark = statements::mark(cluster, &server.connection, Some(lease));
         let result = (pooled.session)
             .create((user, &mark), is_in_time, deadline)
             .await;
@@ -198,14 +166,33 @@ impl DatabasePools {
         }
     }
 
-    /// Returns a page of the users, sorted after `after`, that carry the marker of this cluster and
-    /// connection.
-    ///
-    /// # Errors
-    /// The query fails.
-    pub async fn list_marked_users(
+    async fn renew_user(
         &self,
-        (server, cluster): (&DatabaseServer, Option<ClusterId>),
+        server: &DatabaseServer,
+        user: &Statements,
+        deadline: Instant,
+    ) -> DatabaseOutcome {
+        let pool = self.pool(server);
+        let mut pooled = match pool.session(deadline).await {
+            Ok(pooled) => pooled,
+            Err(problem) => return DatabaseOutcome::Unreachable(problem),
+        };
+        let text = statements::change(user);
+        let result = pooled.session.run(&text, deadline).await;
+        pool.release(pooled.session);
+        match result {
+            Ok(()) => DatabaseOutcome::Done,
+            Err(SessionError::ConnectionLost(problem) | SessionError::TimedOut(problem)) => {
+                DatabaseOutcome::Unreachable(problem)
+            }
+            Err(error) => DatabaseOutcome::Refused(error.into_message()),
+        }
+    }
+
+    async fn list_users(
+        &self,
+        server: &DatabaseServer,
+        cluster: Option<ClusterId>,
         after: &str,
         deadline: Instant,
     ) -> Result<Vec<MarkedUser>, String> {
@@ -220,22 +207,14 @@ impl DatabasePools {
         found.map_err(SessionError::into_message)
     }
 
-    /// Sets a password, provided that `is_in_time` holds when the statements are sent. A call that
-    /// only logs in waits for any rotation in progress. Also returns whether this attempt may have
-    /// changed the password.
-    pub async fn rotate(
+    async fn set_password(
         &self,
-        call: &DatabaseCall,
-        is_in_time: &(dyn Fn() -> bool + Sync),
+        server: &DatabaseServer,
+        user: Option<&Statements>,
+        is_in_time: IsInTime<'_>,
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome) {
-        let user = match &call.work {
-            DatabaseOperation::Run(user) => Some(user),
-            DatabaseOperation::LogIn
-            | DatabaseOperation::TestConnection
-            | DatabaseOperation::CheckAdmin => None,
-        };
-        let pool = self.pool(&call.server);
+        let pool = self.pool(server);
         let mut pooled = match pool.session(deadline).await {
             Ok(pooled) => pooled,
             Err(problem) => {
@@ -260,18 +239,11 @@ impl DatabasePools {
         }
     }
 
-    /// Drops a connection's pool, so that the next call opens new sessions.
-    pub fn reset(&self, connection: &ConnectionKey) {
+    fn reset(&self, connection: &ConnectionKey) {
         lock(&self.pools).remove(connection);
     }
 
-    /// Revokes users. Returns one entry per user: `None` if it was revoked, or else the error. If
-    /// this takes too long, trailing users get no entry, so that users that cannot be revoked do
-    /// not block others indefinitely.
-    ///
-    /// # Errors
-    /// The server is unreachable, or busy with other work.
-    pub async fn revoke(
+    async fn drop_users(
         &self,
         server: &DatabaseServer,
         users: &[DatabaseUserRevocation],
@@ -310,8 +282,7 @@ impl DatabasePools {
         Ok(results)
     }
 
-    /// Closes sessions that have been idle too long, and drops unused pools.
-    pub fn sweep(&self) {
+    fn sweep(&self) {
         lock(&self.pools).retain(|_, pool| {
             let mut idle = lock(&pool.idle);
             idle.retain(Session::is_fresh);
@@ -323,8 +294,7 @@ impl DatabasePools {
         });
     }
 
-    /// Ends a connection's backoff, so that the next caller tries the server immediately.
-    pub fn retry_now(&self, connection: &ConnectionKey) {
+    fn retry_now(&self, connection: &ConnectionKey) {
         if let Some(pool) = lock(&self.pools).get(connection)
             && let Some(outage) = &mut *lock(&pool.outage)
         {
@@ -332,9 +302,24 @@ impl DatabasePools {
         }
     }
 
-    /// Closes all idle sessions. Called when this node stops being active.
-    pub fn close(&self) {
+    fn close(&self) {
         lock(&self.pools).clear();
+    }
+}
+
+impl PostgresDriver {
+    /// Verifies a configuration that is not stored yet, on a session outside the pool. Returns the
+    /// session, or `None` if the server is read-only.
+    async fn verify(
+        &self,
+        server: &DatabaseServer,
+        deadline: Instant,
+    ) -> Result<Option<Session>, String> {
+        let opened = timeout_at(deadline, connect::verify(server)).await;
+        let opened = opened.map_err(|_| TIMED_OUT.to_owned())?;
+        let session = opened.map_err(|error| error.problem)?;
+        self.retry_now(&server.connection);
+        Ok(session)
     }
 
     fn pool(&self, server: &DatabaseServer) -> Arc<Pool> {

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::{TIMED_OUT, script, statements};
 use crate::{
-    effects::orphans::MarkedUser,
+    effects::driver::MarkedUser,
     limits::{DATABASE_IDLE_MS_MAX, DATABASE_SESSION_DROPPED_USERS_MAX, DATABASE_STATEMENT_MS_MAX},
 };
 

@@ -1,0 +1,61 @@
+//! Executes the external calls at which a backend's plan stops.
+
+use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, Output};
+use tokio::{task::spawn_blocking, time::Instant};
+use zeroize::Zeroizing;
+
+use super::{credentials::commit, https, registry::Drivers, service_account};
+use crate::{error::Error, state::State};
+
+/// Executes an external call. A computation uses at most one CPU and does not wait for a worker, so
+/// the pipeline runs those of clients in its own pools instead.
+///
+/// # Errors
+/// A computation fails, or an intent record cannot be committed in time or has lost its mount. A
+/// rejection or timeout from an external system is a result, not an error.
+pub async fn execute(
+    call: &ExternalCall,
+    state: &State,
+    drivers: &Drivers,
+    deadline: Instant,
+) -> Result<ExternalResult, Error> {
+    Ok(match call {
+        ExternalCall::Compute { work, input } => {
+            ExternalResult::Computed(compute_blocking(*work, input.clone(), ()).await?)
+        }
+        ExternalCall::ComputeParts { work, inputs } => {
+            let mut outputs = Vec::with_capacity(inputs.len());
+            for input in inputs {
+                outputs.push(compute_blocking(*work, input.clone(), ()).await?);
+            }
+            ExternalResult::ComputedParts(outputs)
+        }
+        ExternalCall::Https(request) => https::send(request, deadline).await,
+        ExternalCall::ServiceAccount => {
+            ExternalResult::ServiceAccount(service_account::read().await)
+        }
+        ExternalCall::Database(call) => {
+            ExternalResult::Database(drivers.call_database(call, deadline).await)
+        }
+        ExternalCall::Aws(call) => ExternalResult::Aws(drivers.call_aws(call, deadline).await),
+        ExternalCall::WriteIntent(intent) => {
+            commit(state, &|context, random| Ok(intent.plan(context, random)?)).await?;
+            intent.committed_result()
+        }
+    })
+}
+
+/// Runs a computation on the blocking thread pool. `held` is dropped when it finishes.
+pub(crate) async fn compute_blocking(
+    work: Computation,
+    input: Zeroizing<Vec<u8>>,
+    held: impl Send + 'static,
+) -> Result<Output, Error> {
+    let computed = spawn_blocking(move || {
+        let _held = held;
+        (work.run)(&input)
+    });
+    computed
+        .await
+        .map_err(|_| Error::internal("computation failed unexpectedly"))
+}

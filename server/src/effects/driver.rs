@@ -1,0 +1,122 @@
+//! The interface of a database driver. A driver owns its sessions and its SQL. Leases, the
+//! revocation queue and the rotation protocol are the same for every database, and rely on the
+//! contracts stated here.
+
+use tenure_backends::database::{
+    DatabaseOutcome, DatabaseServer, DatabaseUserRevocation, Statements,
+};
+use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome, state::ConnectionKey};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// This cluster's ID. Restoring a snapshot never copies it to another cluster.
+pub type ClusterId = [u8; 16];
+
+/// A database user's name, and the key of the lease that it was created for.
+pub type MarkedUser = (String, NameChain);
+
+/// Returns whether a change may still be sent. Once it is false, another node may treat the attempt
+/// as abandoned.
+pub type IsInTime<'a> = &'a (dyn Fn() -> bool + Sync);
+
+/// The result of creating a credential. It has no `Debug`, because it may hold secrets.
+pub enum CreationResult {
+    /// The credential was created. Holds any secrets that the external system generated, as a JSON
+    /// object.
+    Done(Option<Zeroizing<Vec<u8>>>),
+    /// The external system rejected the request.
+    Rejected(String),
+    /// The external system did not respond.
+    Unreachable(String),
+}
+
+/// Executes calls to one type of database, on the active node only. No error message may contain a
+/// password.
+#[tonic::async_trait]
+pub trait DatabaseDriver: Send + Sync {
+    /// Returns the `plugin_name` of the connections that this driver serves.
+    fn plugin_name(&self) -> &'static str;
+
+    /// Checks that the login of a stored connection succeeds.
+    async fn log_in(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome;
+
+    /// Checks that the login of a connection that is not stored yet succeeds. The session is not
+    /// pooled.
+    async fn test_connection(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome;
+
+    /// Like `test_connection`, and also checks that the user can revoke the users that the
+    /// connection has created.
+    async fn check_admin(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome;
+
+    /// Creates the user for a lease, provided that `is_in_time` holds when the statements are sent.
+    /// Marks the user with the lease, the cluster and the connection. Also returns whether the user
+    /// may now exist.
+    async fn create_user(
+        &self,
+        server: &DatabaseServer,
+        user: &Statements,
+        marker: (&NameChain, Option<ClusterId>),
+        is_in_time: IsInTime<'_>,
+        deadline: Instant,
+    ) -> (DatabaseOutcome, CreationOutcome);
+
+    /// Extends a user's validity.
+    async fn renew_user(
+        &self,
+        server: &DatabaseServer,
+        user: &Statements,
+        deadline: Instant,
+    ) -> DatabaseOutcome;
+
+    /// Drops users and terminates their sessions. Returns one entry per user: `None` if it was
+    /// revoked, or else the error. If this takes too long, trailing users get no entry, so that
+    /// users that cannot be revoked do not block others indefinitely.
+    ///
+    /// # Errors
+    /// The server is unreachable, or busy with other work.
+    async fn drop_users(
+        &self,
+        server: &DatabaseServer,
+        users: &[DatabaseUserRevocation],
+    ) -> Result<Vec<Option<String>>, String>;
+
+    /// Sets a password, provided that `is_in_time` holds when the statements are sent. Without
+    /// statements, only waits for any rotation in progress. Also returns whether this attempt may
+    /// have changed the password.
+    async fn set_password(
+        &self,
+        server: &DatabaseServer,
+        user: Option<&Statements>,
+        is_in_time: IsInTime<'_>,
+        deadline: Instant,
+    ) -> (DatabaseOutcome, CreationOutcome);
+
+    /// Returns whether the server accepts the configured password, or `None` if that cannot be
+    /// determined.
+    async fn accepts_password(&self, server: &DatabaseServer, deadline: Instant) -> Option<bool>;
+
+    /// Returns a page of the users, sorted after `after`, that carry the marker of this cluster and
+    /// connection.
+    ///
+    /// # Errors
+    /// The query fails.
+    async fn list_users(
+        &self,
+        server: &DatabaseServer,
+        cluster: Option<ClusterId>,
+        after: &str,
+        deadline: Instant,
+    ) -> Result<Vec<MarkedUser>, String>;
+
+    /// Drops a connection's pool, so that the next call opens new sessions.
+    fn reset(&self, connection: &ConnectionKey);
+
+    /// Ends a connection's backoff, so that the next caller tries the server immediately.
+    fn retry_now(&self, connection: &ConnectionKey);
+
+    /// Closes sessions that have been idle too long, and drops unused pools.
+    fn sweep(&self);
+
+    /// Closes all idle sessions. Called when this node stops being active.
+    fn close(&self);
+}

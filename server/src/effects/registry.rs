@@ -1,0 +1,137 @@
+//! The drivers for external systems, and the routing of each call to its driver. No other module
+//! imports a driver.
+
+use tenure_backends::{
+    CredentialRevocation,
+    aws::{AwsCall, AwsOutcome},
+    database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
+    follow_up::CreateCredential,
+};
+use tenure_core::{barrier::NameChain, lease::credential::CreationOutcome};
+use tokio::time::Instant;
+
+use super::{
+    aws::AwsClient,
+    driver::{ClusterId, CreationResult, DatabaseDriver, IsInTime},
+};
+use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
+
+/// This node's drivers.
+pub struct Drivers {
+    databases: Vec<Box<dyn DatabaseDriver>>,
+    aws: AwsClient,
+}
+
+impl Default for Drivers {
+    fn default() -> Self {
+        Self {
+            // Register a new database driver here.
+            databases: vec![Box::new(super::postgres::PostgresDriver::default())],
+            aws: AwsClient::default(),
+        }
+    }
+}
+
+impl Drivers {
+    /// Returns all database drivers.
+    pub fn databases(&self) -> &[Box<dyn DatabaseDriver>] {
+        &self.databases
+    }
+
+    /// Returns the driver for a server.
+    ///
+    /// # Errors
+    /// No driver is registered for the server's plugin name.
+    pub fn database(&self, server: &DatabaseServer) -> Result<&dyn DatabaseDriver, String> {
+        let mut drivers = self.databases.iter();
+        match drivers.find(|driver| driver.plugin_name() == server.plugin) {
+            Some(driver) => Ok(driver.as_ref()),
+            None => Err(format!("this build has no driver for {}", server.plugin)),
+        }
+    }
+
+    /// Executes a database call that a backend makes while it plans a request.
+    pub async fn call_database(&self, call: &DatabaseCall, deadline: Instant) -> DatabaseOutcome {
+        let server = &call.server;
+        let driver = match self.database(server) {
+            Ok(driver) => driver,
+            Err(problem) => return DatabaseOutcome::Unreachable(problem),
+        };
+        match &call.work {
+            DatabaseOperation::LogIn => driver.log_in(server, deadline).await,
+            DatabaseOperation::TestConnection => driver.test_connection(server, deadline).await,
+            DatabaseOperation::CheckAdmin => driver.check_admin(server, deadline).await,
+            // Users are created and passwords are set only after a commit, so this is a renewal.
+            DatabaseOperation::Run(user) => driver.renew_user(server, user, deadline).await,
+        }
+    }
+
+    /// Executes an AWS call.
+    pub async fn call_aws(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
+        self.aws.call(call, deadline).await
+    }
+
+    /// Returns how long after its lease was committed a credential's creation may still be sent.
+    pub fn create_begin_ms_max(spec: &CreateCredential) -> u64 {
+        match spec {
+            CreateCredential::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,
+            CreateCredential::Database(_) => DATABASE_ISSUE_BEGIN_MS_MAX,
+        }
+    }
+
+    /// Creates a credential, provided that `is_in_time` holds when the request is sent. Also
+    /// returns whether the credential now exists.
+    pub async fn create(
+        &self,
+        spec: &CreateCredential,
+        marker: (&NameChain, Option<ClusterId>),
+        is_in_time: IsInTime<'_>,
+        deadline: Instant,
+    ) -> (CreationResult, CreationOutcome) {
+        let call = match spec {
+            CreateCredential::Aws(spec) => {
+                return self.aws.create(spec, is_in_time, deadline).await;
+            }
+            CreateCredential::Database(call) => call,
+        };
+        let (result, created) = match (self.database(&call.server), call.work.statements()) {
+            (Ok(driver), Some(user)) => {
+                let creation = driver.create_user(&call.server, user, marker, is_in_time, deadline);
+                creation.await
+            }
+            (Ok(_), None) => (DatabaseOutcome::Done, CreationOutcome::NotCreated),
+            (Err(problem), _) => (
+                DatabaseOutcome::Unreachable(problem),
+                CreationOutcome::NotCreated,
+            ),
+        };
+        let result = match result {
+            DatabaseOutcome::Done => CreationResult::Done(None),
+            DatabaseOutcome::Refused(problem) => CreationResult::Rejected(problem),
+            DatabaseOutcome::Unreachable(problem) => CreationResult::Unreachable(problem),
+        };
+        (result, created)
+    }
+
+    /// Revokes credentials of one connection. Returns one entry per credential: `None` if it was
+    /// revoked, or else the error. Trailing credentials that were not processed have no entry.
+    pub(super) async fn revoke(
+        &self,
+        credentials: &[CredentialRevocation],
+    ) -> Result<Vec<Option<String>>, String> {
+        let (mut servers, mut users, mut aws_users) = (Vec::new(), Vec::new(), Vec::new());
+        for credential in credentials {
+            match credential {
+                CredentialRevocation::Database(server, user) => {
+                    servers.push(server);
+                    users.push(user.clone());
+                }
+                CredentialRevocation::Aws(user) => aws_users.push(user.clone()),
+            }
+        }
+        match servers.last() {
+            Some(server) => self.database(server)?.drop_users(server, &users).await,
+            None => self.aws.revoke(&aws_users).await,
+        }
+    }
+}
