@@ -25,7 +25,7 @@ use crate::{
     error::Error,
     limits::{RESTORE_IDLE_MS, RESTORE_SWAP_MS_MAX},
     operations::timestamp,
-    pipeline::{CallResponse, Context, Pipeline, forward::is_no_active_node},
+    pipeline::{CallResponse, Context, Execution, Pipeline, forward::is_no_active_node},
     state::transaction,
 };
 
@@ -85,8 +85,9 @@ async fn restore_unaudited(
     context: &Context,
     file: SnapshotUpload,
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
-    let allowed = pipeline.execute(&options, context).await?;
-    allowed.ok_or_else(Error::no_active_node)?;
+    if let Execution::Forward = pipeline.execute(&options, context).await? {
+        return Err(Error::no_active_node().into());
+    }
     pipeline.audit_request(&options, context, None).await?;
     let rows = SealRows::for_keys(&pipeline.state.keys)?;
     let mut restore = pipeline

@@ -61,7 +61,7 @@ impl Pipeline {
     }
 
     /// Writes the request record if the decision leads to an external call, a commit, a node-local
-    /// effect or a follow-up. Returns false if the call needs a commit and this node is not active.
+    /// effect or a follow-up.
     ///
     /// # Errors
     /// The record cannot be written, so the call must not proceed.
@@ -69,23 +69,22 @@ impl Pipeline {
         &self,
         call: &dyn AnyCall,
         context: &Context,
-        (has_external_call, has_follow_up): (bool, bool),
-        decision: &Result<Decision, Error>,
-    ) -> Result<bool, Error> {
+        decision: &Decision,
+        has_follow_up: bool,
+    ) -> Result<(), Error> {
         let is_read = || matches!(call.operation(), Some(Operation::Read | Operation::List));
         let txn = match decision {
-            _ if !self.audit.is_enabled() => return Ok(true),
-            _ if has_external_call => None,
-            Ok(Decision::Commit(_, txn, _)) if self.state.node.is_active() => Some(txn),
-            Ok(Decision::Commit(..)) => return Ok(false),
-            Ok(Decision::Respond(Ok(_)))
+            _ if !self.audit.is_enabled() => return Ok(()),
+            Decision::CallExternal(_) => None,
+            Decision::Commit(_, txn, _) => Some(txn),
+            Decision::Respond(Ok(_))
                 if has_follow_up || !is_read() && self.has_effect(call, context) =>
             {
                 None
             }
-            _ => return Ok(true),
+            Decision::Respond(_) | Decision::Forward => return Ok(()),
         };
-        self.audit_request(call, context, txn).await.map(|()| true)
+        self.audit_request(call, context, txn).await
     }
 
     /// Collects the audited headers of a call that will be forwarded.

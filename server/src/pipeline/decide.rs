@@ -1,7 +1,7 @@
 //! Decides a call on one pinned state: identifies the token, authorizes and plans the call, and
 //! spends a token use. Nothing here writes or waits.
 
-use tenure_backends::external_call::ExternalCalls;
+use tenure_backends::external_call::{ExternalCall, ExternalCalls};
 use tenure_core::{
     dedupe::{PendingRequest, RequestKey, SavedResponse},
     policy::Operation,
@@ -27,6 +27,8 @@ use crate::{
 pub(super) enum Decision {
     /// The call must run on the active node.
     Forward,
+    /// The plan stopped at this external call, and must run again with its result.
+    CallExternal(ExternalCall),
     /// A transaction to commit, and the result to return afterwards. The result can be an error
     /// that still spends a token use.
     Commit(ViewReadSet, Txn, Result<CallResponse, Error>),
@@ -35,8 +37,26 @@ pub(super) enum Decision {
 }
 
 impl Pipeline {
-    /// Identifies the caller, then routes, authorizes and plans the call, all on one state.
+    /// Decides what to do next with a call. A pending external call takes precedence over whatever
+    /// the plan returned, so the placeholder error that stops a handler never leaves this function.
     pub(super) fn decide(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        state: (&Pinned, &Unsealed),
+        calls: &mut ExternalCalls,
+    ) -> Result<Decision, Error> {
+        // Discard the follow-up from the previous planning attempt.
+        calls.take_follow_up();
+        let decision = self.authenticate_and_plan(call, context, state, calls);
+        match calls.take_pending() {
+            Some(pending) => Ok(Decision::CallExternal(pending)),
+            None => decision,
+        }
+    }
+
+    /// Identifies the caller, then routes, authorizes and plans the call, all on one state.
+    fn authenticate_and_plan(
         &self,
         call: &dyn AnyCall,
         context: &Context,

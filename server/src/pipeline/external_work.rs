@@ -77,7 +77,7 @@ impl ExternalWork {
         ExternalCalls::new(Arc::clone(&self.failed_logins))
     }
 
-    /// Executes an external call. `claim` determines which of the pool's slots the caller may use.
+    /// Executes an external call, and adds its result to `results`.
     ///
     /// # Errors
     /// Too many computations are waiting, or the deadline has passed. A rejection or timeout from
@@ -85,22 +85,32 @@ impl ExternalWork {
     pub async fn execute(
         &self,
         state: &State,
-        external_call: &ExternalCall,
-        claim: SlotClass,
+        call: ExternalCall,
+        results: &mut ExternalCalls,
         context: &Context,
-    ) -> Result<ExternalResult, Error> {
-        match external_call {
+    ) -> Result<(), Error> {
+        // Authorized callers may use the reserved slots, so that unauthenticated logins cannot
+        // delay them.
+        let claim = match results.is_login_attempt() {
+            true => SlotClass::Common,
+            false => SlotClass::Unrestricted,
+        };
+        let result = match &call {
             ExternalCall::Compute { work, input } => {
                 let inputs = vec![input.clone()];
                 let outputs = self.compute(&self.slow, *work, inputs, claim, context);
-                Ok(ExternalResult::Computed(outputs.await?.pop().flatten()))
+                ExternalResult::Computed(outputs.await?.pop().flatten())
             }
             ExternalCall::ComputeParts { work, inputs } => {
                 let outputs = self.compute(&self.short, *work, inputs.clone(), claim, context);
-                Ok(ExternalResult::ComputedParts(outputs.await?))
+                ExternalResult::ComputedParts(outputs.await?)
             }
-            call => calls::execute(call, state, &self.credentials.drivers, context.deadline).await,
-        }
+            call => {
+                calls::execute(call, state, &self.credentials.drivers, context.deadline).await?
+            }
+        };
+        results.add(call, result);
+        Ok(())
     }
 
     /// Processes the inputs in sequence, releasing the worker to other callers in between.

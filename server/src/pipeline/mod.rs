@@ -1,9 +1,17 @@
 //! The request pipeline, which authorizes, plans and commits every call. The API adapters and
 //! forwarding all go through it; there is no other path.
 //!
-//! ```text
-//! rate limit → identify → route → authorize → plan ⇄ external calls → audit → commit → effect → audit → respond
-//! ```
+//! | Stage | Runs in | Code |
+//! |---|---|---|
+//! | rate limit | `call` | `rate_limit.rs` |
+//! | authenticate, route, authorize, plan | `execute_authorized` | `decide.rs` |
+//! | audit the request | `execute_authorized` | `audit.rs` |
+//! | commit | `execute_authorized` | `tenure_raft` |
+//! | external call | `finish` | `follow_up.rs`, then `effect.rs` |
+//! | audit the response, respond | `serve` | `audit.rs` |
+//!
+//! A plan that needs the result of an external call stops, and runs again once `external_work.rs`
+//! has the result. A standby forwards a call as soon as it finds that the active node is needed.
 //!
 //! A call is planned on a pinned view, which records everything it reads. If any of that changes
 //! before the transaction is sequenced, the call is planned again, until its deadline.
@@ -15,6 +23,7 @@ mod call;
 mod context;
 mod decide;
 mod deferred_response;
+mod effect;
 mod external_work;
 mod follow_up;
 pub mod forward;
@@ -23,6 +32,7 @@ mod lists;
 mod lockout;
 pub mod older_leader;
 mod parameters;
+mod rate_limit;
 mod recheck;
 mod response;
 mod unauthenticated_access;
@@ -30,14 +40,12 @@ pub mod wrap;
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_admission::SlotClass;
-use tenure_backends::{external_call::ExternalCall, follow_up::FollowUp};
-use tenure_core::state::View;
+use tenure_backends::follow_up::FollowUp;
+use tenure_core::{dedupe::DedupeError, state::View};
 use tenure_raft::batch::SubmitError;
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
-use self::decide::Decision;
 pub use self::{
     all_pages::run_blocking,
     any_call::{AnyCall, AuthorizedCall, CallKind},
@@ -53,16 +61,25 @@ pub use self::{
     unauthenticated_access::UnauthenticatedEndpoint,
     wrap::WrapSettings,
 };
+use self::{decide::Decision, effect::AuthorizedBy};
 use crate::{
     audit::Audit,
     error::Error,
     instance::Instance,
-    requester::Requester,
-    state::{Backoff, RateLimitHeaders, RateLimited, RateLimiter, State, transaction},
+    state::{Backoff, RateLimiter, State, transaction},
 };
 
 /// The interval at which a repeated request checks whether the original has completed.
 const PENDING_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The result of executing a call on this node.
+#[must_use]
+pub enum Execution {
+    /// The call is complete.
+    Done(CallResponse),
+    /// The call must run on the active node. Nothing was committed.
+    Forward,
+}
 
 /// A node's request pipeline.
 pub struct Pipeline {
@@ -96,8 +113,8 @@ impl Pipeline {
         self.mark_authenticated(&request);
         let context = Context::from_request(&request, options)?;
         match self.serve(&**request.get_ref(), &context).await {
-            Ok(answer) => {
-                let mut response = Response::new(answer);
+            Ok(response) => {
+                let mut response = Response::new(response);
                 rate_limits.write_to(response.metadata_mut());
                 Ok(response)
             }
@@ -106,34 +123,6 @@ impl Pipeline {
                 Err(status)
             }
         }
-    }
-
-    /// Applies the path's rate limit to a request whose body is a file or a stream.
-    ///
-    /// # Errors
-    /// The rate limit is exceeded.
-    pub fn admit<T>(&self, request: &Request<T>, call: &dyn AnyCall) -> Result<(), Status> {
-        self.check_rate_limit(request, &call.path())?;
-        self.mark_authenticated(request);
-        Ok(())
-    }
-
-    /// Counts the request against its path's rate limit. A sealed node cannot read the limits, and
-    /// rejects the request anyway.
-    fn check_rate_limit<T>(
-        &self,
-        request: &Request<T>,
-        path: &str,
-    ) -> Result<RateLimitHeaders, Status> {
-        let Some(keys) = self.state.keys.get() else {
-            return Ok(RateLimitHeaders::default());
-        };
-        let taken = (self.rates).take(&keys, &self.state.node, path, request.remote_addr());
-        taken.map_err(|limited: RateLimited| {
-            let mut status = Status::from(limited.error());
-            limited.write_to(status.metadata_mut());
-            status
-        })
     }
 
     /// Serves and audits a call whose context has been built, forwarding it to the active node if
@@ -163,15 +152,17 @@ impl Pipeline {
         loop {
             let result = self.execute(call, context).await;
             match result.inspect_err(Error::log_denial)? {
-                Some(response) => return Ok(response),
-                None if kind.access == Access::Local => {
+                Execution::Done(response) => return Ok(response),
+                Execution::Forward if kind.access == Access::Local => {
                     return Err(Error::needs_active_node().into());
                 }
-                None if context.forwarded => return Err(Error::no_active_node().into()),
-                None if context.options.no_forwarding => {
+                Execution::Forward if context.forwarded => {
+                    return Err(Error::no_active_node().into());
+                }
+                Execution::Forward if context.options.no_forwarding => {
                     return Err(Error::forwarding_disabled().into());
                 }
-                None => {}
+                Execution::Forward => {}
             }
             self.check_for_older_leader(call, context).await?;
             self.capture_audit_headers(context);
@@ -192,15 +183,11 @@ impl Pipeline {
         }
     }
 
-    /// Executes a call on this node. Returns `None` if it must run on the active node.
+    /// Executes a call on this node.
     ///
     /// # Errors
     /// The error to return to the caller.
-    pub async fn execute(
-        &self,
-        call: &dyn AnyCall,
-        context: &Context,
-    ) -> Result<Option<CallResponse>, Error> {
+    pub async fn execute(&self, call: &dyn AnyCall, context: &Context) -> Result<Execution, Error> {
         self.state.check_unsealed()?;
         let kind = call.kind();
         let access = match kind.access {
@@ -211,12 +198,133 @@ impl Pipeline {
         // Wrapping a response is a write.
         let writes = access == Access::Write || access == Access::Read && context.wrap.is_some();
         if writes && !self.state.node.is_active() {
-            return Ok(None);
+            return Ok(Execution::Forward);
         }
         if context.allows_unauthenticated(kind.unauthenticated) {
             return self.execute_unauthenticated(call, context).await;
         }
         self.execute_authorized(call, context, access).await
+    }
+
+    /// Takes a call that must be authorized by its token through the stages from authentication to
+    /// its node-local effect.
+    async fn execute_authorized(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        access: Access,
+    ) -> Result<Execution, Error> {
+        // A commit confirms that a write's state was current. Any response without a commit,
+        // including an error, needs a quorum-confirmed state.
+        let mut confirm = access != Access::Write;
+        let mut calls = self.external_work.new_results();
+        let mut backoff = Backoff::default();
+        // The loop ends by the deadline, because `pin` checks it.
+        loop {
+            let pinned = match call.kind().allows_stale_state {
+                true => self.state.pin_allowing_stale(context.deadline).await?,
+                false => self.state.pin(confirm, context.deadline).await?,
+            };
+            // Fetch the keys after pinning, so that they include every key term in the pinned
+            // state.
+            let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
+
+            // Authenticate, route, authorize and plan.
+            let decision = self.decide(call, context, (&pinned, &keys), &mut calls)?;
+            let authorized_by = AuthorizedBy::Token {
+                is_quorum_confirmed: pinned.is_quorum_confirmed,
+            };
+            // A pinned state keeps old files and versions alive, so release it before waiting.
+            drop(pinned);
+            if self.must_forward(&decision, access) {
+                return Ok(Execution::Forward);
+            }
+
+            // Audit the request, before it has any side effect.
+            let has_follow_up = calls.has_follow_up();
+            self.audit_step(call, context, &decision, has_follow_up)
+                .await?;
+
+            // Commit, or obtain what the plan lacks and plan again.
+            let commits = matches!(decision, Decision::Commit(..));
+            let response = match decision {
+                Decision::Forward => return Ok(Execution::Forward),
+                Decision::CallExternal(pending) => {
+                    let work = &self.external_work;
+                    work.execute(&self.state, pending, &mut calls, context)
+                        .await?;
+                    continue;
+                }
+                // The original request will complete soon. It has already spent a use-limited
+                // token's use.
+                Decision::Respond(Err(error)) if error.reason == DedupeError::Pending.reason() => {
+                    sleep(PENDING_POLL_INTERVAL).await;
+                    continue;
+                }
+                Decision::Respond(response) if confirm => response,
+                Decision::Respond(_) => {
+                    confirm = true;
+                    continue;
+                }
+                Decision::Commit(reads, txn, response) => {
+                    let txn = transaction(reads, txn, &keys.barrier)?;
+                    match self.state.node.submit(txn, context.deadline).await {
+                        Ok(_) => response,
+                        // This node is no longer active, and nothing was proposed.
+                        Err(SubmitError::NotActive) => return Ok(Execution::Forward),
+                        Err(SubmitError::Conflict) => {
+                            backoff.wait(context.deadline).await;
+                            continue;
+                        }
+                        Err(error) => return Err(error.into()),
+                    }
+                }
+            };
+            self.count_login(&calls, &response);
+
+            // Make the external call that follows the commit, and run the node-local effect.
+            let follow_up = calls.take_follow_up();
+            return match self
+                .finish(call, context, follow_up, authorized_by, response?)
+                .await
+            {
+                Ok(response) => Ok(Execution::Done(response)),
+                Err(error) if commits => Err(error.after_commit()),
+                Err(error) => Err(error),
+            };
+        }
+    }
+
+    /// Runs the call's follow-up and then its node-local effect, if it has them. Returns the
+    /// response, which either may complete.
+    async fn finish(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        follow_up: Option<FollowUp>,
+        authorized_by: AuthorizedBy,
+        response: CallResponse,
+    ) -> Result<CallResponse, Error> {
+        let response = match follow_up {
+            Some(follow_up) => self.follow_up(follow_up, (call, response), context).await?,
+            None => response,
+        };
+        self.run_effect(call, context, authorized_by, response)
+            .await
+    }
+
+    /// Returns whether a standby must forward the call instead of auditing and acting on this
+    /// decision.
+    fn must_forward(&self, decision: &Decision, access: Access) -> bool {
+        let needs_active_node = match decision {
+            // An external call made on a standby would have to be repeated on the active node.
+            Decision::CallExternal(call) => access == Access::Write || call.is_for_active_node(),
+            // Only the node that executes a call records it. Without auditing, submitting the
+            // transaction reports that this node is not active.
+            Decision::Commit(..) => self.audit.is_enabled(),
+            Decision::Forward | Decision::Respond(_) => false,
+        };
+        needs_active_node && !self.state.node.is_active()
     }
 
     /// Returns whether the call's endpoint can be served by a standby, according to this node's
@@ -227,167 +335,5 @@ impl Pipeline {
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load();
         Ok(call.runs_on_standby(pinned.context(&view, &keys, &ttl, &(), None)))
-    }
-
-    /// Executes a call that must be authorized by its token. Returns `None` if it must run on the
-    /// active node.
-    async fn execute_authorized(
-        &self,
-        call: &dyn AnyCall,
-        context: &Context,
-        access: Access,
-    ) -> Result<Option<CallResponse>, Error> {
-        let kind = call.kind();
-        // A commit confirms that a write's state was current. Any response without a commit,
-        // including an error, needs a quorum-confirmed state.
-        let mut confirm = access != Access::Write;
-        let (mut external_results, mut backoff) =
-            (self.external_work.new_results(), Backoff::default());
-        // The loop ends by the deadline, because `pin` checks it.
-        loop {
-            let pinned = match kind.allows_stale_state {
-                true => self.state.pin_allowing_stale(context.deadline).await?,
-                false => self.state.pin(confirm, context.deadline).await?,
-            };
-            // Fetch the keys after pinning, so that they include every key term in the pinned
-            // state.
-            let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-            // Discard the follow-up from the previous planning attempt.
-            external_results.take_follow_up();
-            let decision = self.decide(call, context, (&pinned, &keys), &external_results);
-            let is_quorum_confirmed = pinned.is_quorum_confirmed;
-            // A pinned state keeps old files and versions alive, so release it before waiting.
-            drop(pinned);
-            let external_call = external_results.take_pending();
-            // An external call made on a standby would have to be repeated on the active node.
-            let is_for_active = external_call
-                .as_ref()
-                .is_some_and(ExternalCall::is_for_active_node);
-            let writes = access == Access::Write || is_for_active;
-            if external_call.is_some() && writes && !self.state.node.is_active() {
-                return Ok(None);
-            }
-            let next = (external_call.is_some(), external_results.has_follow_up());
-            if !self.audit_step(call, context, next, &decision).await? {
-                return Ok(None);
-            }
-            if let Some(external_call) = external_call {
-                // Authorized callers may use the reserved slots, so that unauthenticated logins
-                // cannot delay them.
-                let claim = match external_results.is_login_attempt() {
-                    true => SlotClass::Common,
-                    false => SlotClass::Unrestricted,
-                };
-                let pending_result =
-                    self.external_work
-                        .execute(&self.state, &external_call, claim, context);
-                let response = pending_result.await?;
-                external_results.add(external_call, response);
-                continue;
-            }
-            let (reads, txn, response) = match decision? {
-                Decision::Forward => return Ok(None),
-                // The original request will complete soon. It has already spent a use-limited
-                // token's use.
-                Decision::Respond(Err(error)) if error.reason == "REQUEST_PENDING" => {
-                    sleep(PENDING_POLL_INTERVAL).await;
-                    continue;
-                }
-                Decision::Respond(response) if confirm => {
-                    self.count_login(&external_results, &response);
-                    let follow_up = external_results.take_follow_up();
-                    let response = self.finish(call, context, follow_up, response?).await?;
-                    let result =
-                        self.run_effect(call, context, (true, is_quorum_confirmed), response);
-                    return result.await.map(Some);
-                }
-                Decision::Respond(_) => {
-                    confirm = true;
-                    continue;
-                }
-                Decision::Commit(reads, txn, response) => (reads, txn, response),
-            };
-            let txn = transaction(reads, txn, &keys.barrier)?;
-            match self.state.node.submit(txn, context.deadline).await {
-                Ok(_) => {
-                    self.count_login(&external_results, &response);
-                    let follow_up = external_results.take_follow_up();
-                    let finished = self.finish(call, context, follow_up, response?).await;
-                    let response = finished.map_err(Error::after_commit)?;
-                    let result =
-                        self.run_effect(call, context, (true, is_quorum_confirmed), response);
-                    return result.await.map(Some).map_err(Error::after_commit);
-                }
-                // This node is no longer active, and nothing was proposed.
-                Err(SubmitError::NotActive) => return Ok(None),
-                Err(SubmitError::Conflict) => backoff.wait(context.deadline).await,
-                Err(error) => return Err(error.into()),
-            }
-        }
-    }
-
-    /// Runs the call's follow-up, if any, after its transaction has committed. Returns the
-    /// response, which the follow-up may complete.
-    async fn finish(
-        &self,
-        call: &dyn AnyCall,
-        context: &Context,
-        follow_up: Option<FollowUp>,
-        response: CallResponse,
-    ) -> Result<CallResponse, Error> {
-        match follow_up {
-            Some(follow_up) => self.follow_up(follow_up, (call, response), context).await,
-            None => Ok(response),
-        }
-    }
-
-    /// Applies the key share rate limit, then runs the call's node-local effect, if any.
-    async fn run_effect(
-        &self,
-        call: &dyn AnyCall,
-        context: &Context,
-        (permitted, is_quorum_confirmed): (bool, bool),
-        response: CallResponse,
-    ) -> Result<CallResponse, Error> {
-        if let Some(charge) = call.share_charge() {
-            // Holders of a real share must not be rate limited along with clients that submit fake
-            // ones.
-            let is_known_share = |share| self.instance.attempts.knows_share(share);
-            let is_holder = matches!(charge, ShareCharge::Share(share) if is_known_share(share));
-            self.instance
-                .share_rate
-                .spend(&context.remote, permitted || is_holder)?;
-        }
-        let effect_context = self.effect_context(context, permitted, is_quorum_confirmed);
-        match call.effect(&effect_context) {
-            Some(effect) => {
-                let result = effect.await?.unwrap_or(response);
-                self.wrap_effect(call, context, result).await
-            }
-            None => Ok(response),
-        }
-    }
-
-    /// Returns whether the call has a node-local effect.
-    fn has_effect(&self, call: &dyn AnyCall, context: &Context) -> bool {
-        let effect_context = self.effect_context(context, true, false);
-        call.effect(&effect_context).is_some()
-    }
-
-    fn effect_context<'a>(
-        &'a self,
-        context: &'a Context,
-        permitted: bool,
-        is_quorum_confirmed: bool,
-    ) -> EffectContext<'a> {
-        EffectContext {
-            instance: &self.instance,
-            requester: Requester {
-                remote: &context.remote,
-                permitted,
-                deadline: context.deadline,
-                is_quorum_confirmed,
-            },
-        }
     }
 }

@@ -4,7 +4,9 @@
 use tenure_core::policy::Operation;
 use tonic::Code;
 
-use super::{AnyCall, CallResponse, Context, Pipeline, wrap::wrapping_unsupported};
+use super::{
+    AnyCall, Context, Execution, Pipeline, effect::AuthorizedBy, wrap::wrapping_unsupported,
+};
 use crate::error::Error;
 
 /// The endpoints that a listener can allow without a token. See `config::UnauthenticatedAccess`.
@@ -17,13 +19,12 @@ pub enum UnauthenticatedEndpoint {
 }
 
 impl Pipeline {
-    /// Executes a call that the listener allows without a token. Returns `None` if it must run on
-    /// the active node.
+    /// Executes a call that the listener allows without a token.
     pub(super) async fn execute_unauthenticated(
         &self,
         call: &dyn AnyCall,
         context: &Context,
-    ) -> Result<Option<CallResponse>, Error> {
+    ) -> Result<Execution, Error> {
         // An authorized token is handled as usual. An invalid or unauthorized one counts as no
         // token.
         if context.token().is_ok() {
@@ -42,7 +43,12 @@ impl Pipeline {
         drop(self.state.pin(true, context.deadline).await?);
         context.audit.set_unauthenticated(Operation::Update);
         self.audit_request(call, context, None).await?;
-        let result = self.run_effect(call, context, (false, true), call.default_response());
-        result.await.map(Some)
+        let result = self.run_effect(
+            call,
+            context,
+            AuthorizedBy::Listener,
+            call.default_response(),
+        );
+        result.await.map(Execution::Done)
     }
 }

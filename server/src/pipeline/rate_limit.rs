@@ -1,0 +1,37 @@
+//! The pipeline's first stage. Rate limits apply before the token is looked up, so they also limit
+//! token guessing.
+
+use tonic::{Request, Status};
+
+use super::{AnyCall, Pipeline};
+use crate::state::{RateLimitHeaders, RateLimited};
+
+impl Pipeline {
+    /// Applies the path's rate limit to a request whose body is a file or a stream.
+    ///
+    /// # Errors
+    /// The rate limit is exceeded.
+    pub fn admit<T>(&self, request: &Request<T>, call: &dyn AnyCall) -> Result<(), Status> {
+        self.check_rate_limit(request, &call.path())?;
+        self.mark_authenticated(request);
+        Ok(())
+    }
+
+    /// Counts the request against its path's rate limit. A sealed node cannot read the limits, and
+    /// rejects the request anyway.
+    pub(super) fn check_rate_limit<T>(
+        &self,
+        request: &Request<T>,
+        path: &str,
+    ) -> Result<RateLimitHeaders, Status> {
+        let Some(keys) = self.state.keys.get() else {
+            return Ok(RateLimitHeaders::default());
+        };
+        let taken = (self.rates).take(&keys, &self.state.node, path, request.remote_addr());
+        taken.map_err(|limited: RateLimited| {
+            let mut status = Status::from(limited.error());
+            limited.write_to(status.metadata_mut());
+            status
+        })
+    }
+}
