@@ -27,6 +27,8 @@ use tenure_raft::{
 };
 use tonic::{Code, Status};
 
+use crate::reason;
+
 /// Error metadata key: only the caller's own leases were searched.
 pub const AMONG_OWN: &str = "among_own";
 
@@ -92,19 +94,19 @@ impl Error {
 
     /// This node is sealed.
     pub fn sealed() -> Self {
-        Self::new(Code::Unavailable, "SEALED", "this node is sealed")
+        Self::new(Code::Unavailable, reason::SEALED, "this node is sealed")
     }
 
     /// The node does not belong to a cluster yet.
     pub fn not_initialized() -> Self {
         let message = "this node is not initialized";
-        Self::new(Code::Unavailable, "NOT_INITIALIZED", message)
+        Self::new(Code::Unavailable, reason::NOT_INITIALIZED, message)
     }
 
     /// The single error for missing, unknown, expired and revoked tokens.
     pub fn invalid_token() -> Self {
         let message = "permission denied: the token is missing or not valid";
-        Self::new(Code::Unauthenticated, "INVALID_TOKEN", message)
+        Self::new(Code::Unauthenticated, reason::INVALID_TOKEN, message)
     }
 
     /// The request contains an invalid argument.
@@ -115,7 +117,7 @@ impl Error {
     /// The cluster currently has no active node.
     pub fn no_active_node() -> Self {
         let message = "no node is active at the moment";
-        Self::new(Code::Unavailable, "NO_ACTIVE_NODE", message)
+        Self::new(Code::Unavailable, reason::NO_ACTIVE_NODE, message)
     }
 
     /// The request needs the active node, but the caller disabled forwarding.
@@ -147,7 +149,7 @@ impl Error {
     /// an error must not claim that nothing was applied.
     pub fn after_commit(self) -> Self {
         match self.reason {
-            "NO_ACTIVE_NODE" | "SEALED" => Self::active_node_lost(Applied::Maybe),
+            reason::NO_ACTIVE_NODE | reason::SEALED => Self::active_node_lost(Applied::Maybe),
             _ => self,
         }
     }

@@ -19,6 +19,7 @@ pub mod periodic;
 pub mod pipeline;
 pub mod problems;
 mod random;
+mod reason;
 pub mod recover;
 pub mod requester;
 pub mod run;

@@ -36,7 +36,8 @@ fn search(directory: &Path, used: &mut BTreeSet<String>) {
     }
 }
 
-/// Returns the strings that follow a gRPC code (`Code::X, "REASON"`) or that a `fn reason` returns.
+/// Returns the strings that follow a gRPC code (`Code::X, "REASON"`), that a `fn reason` returns,
+/// or that are the value of a constant with the same name.
 fn reasons(source: &str) -> BTreeSet<String> {
     let has_reason_fn = source.contains("fn reason(");
     let parts: Vec<_> = source.split('"').collect();
@@ -51,7 +52,8 @@ fn reasons(source: &str) -> BTreeSet<String> {
             .strip_suffix(',')
             .and_then(|before| before.rsplit_once("Code::"))
             .is_some_and(|(_, name)| name.chars().all(char::is_alphanumeric));
-        if follows_code || (has_reason_fn && before.ends_with("=>")) {
+        let is_constant = before.ends_with(&format!("const {text}: &str ="));
+        if follows_code || is_constant || (has_reason_fn && before.ends_with("=>")) {
             found.insert(text.to_owned());
         }
     }

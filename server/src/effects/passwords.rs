@@ -34,6 +34,7 @@ use super::credentials::{CredentialManager, TxnPlanner, commit};
 use crate::{
     error::Error,
     limits::{DATABASE_ISSUE_BEGIN_MS_MAX, DATABASE_STATEMENT_MS_MAX, PASSWORD_CONNECTIONS_MAX},
+    reason,
     state::State,
 };
 
@@ -316,7 +317,11 @@ pub async fn rotate(
         DatabaseOutcome::Refused(problem) => rejected(&problem),
         DatabaseOutcome::Unreachable(problem) => {
             let message = format!("failed to reach the external system: {problem}");
-            Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
+            Err(Error::new(
+                Code::Unavailable,
+                reason::SYSTEM_UNREACHABLE,
+                message,
+            ))
         }
     }
 }

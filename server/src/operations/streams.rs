@@ -26,6 +26,7 @@ use crate::{
         Access, AnyCall, AuthorizedCall, Call, CallKind, CallParameters, CallResponse, ListOptions,
         Planned, Scope,
     },
+    reason,
 };
 
 impl Call for v1::WatchRequest {
@@ -207,7 +208,7 @@ impl AuthorizedCall for Renewals<'_> {
 /// Returns whether an error concerns one lease, as opposed to the caller or the node.
 fn is_lease_error(error: &Error) -> bool {
     // The other leases' credentials may be in a different external system.
-    error.reason == "SYSTEM_UNREACHABLE"
+    error.reason == reason::SYSTEM_UNREACHABLE
         || matches!(
             error.code,
             Code::NotFound

@@ -27,6 +27,7 @@ use crate::{
     error::Error,
     limits::AUDIT_UNDO_MS_MAX,
     random::SystemRandom,
+    reason,
     state::{Pinned, State, StateView},
 };
 
@@ -124,7 +125,11 @@ impl Pipeline {
         }
         let mut details = context.audit.details();
         // For these errors, the forwarding node tries another node or reports that none is active.
-        let not_active_reasons = ["NO_ACTIVE_NODE", "SEALED", "NOT_INITIALIZED"];
+        let not_active_reasons = [
+            reason::NO_ACTIVE_NODE,
+            reason::SEALED,
+            reason::NOT_INITIALIZED,
+        ];
         let is_not_active = |refusal: &Status| has_reason(refusal, &not_active_reasons);
         let is_returned_to_standby = context.forwarded
             && !details.is_request_recorded
@@ -148,7 +153,7 @@ impl Pipeline {
                 Some("this node is no longer the active node; the request was forwarded")
             }
             // As in Vault, a missing secret is not recorded as an error.
-            Err(status) if has_reason(status, &["SECRET_NOT_FOUND"]) => None,
+            Err(status) if has_reason(status, &[reason::SECRET_NOT_FOUND]) => None,
             Err(status) => Some(status.message()),
             Ok(_) => None,
         };

@@ -37,7 +37,7 @@ use crate::{
     limits::{
         ACTIVE_WAIT_MARGIN_MS_MAX, CREDENTIAL_REVOCATION_WAIT_MS_MAX, DATABASE_STATEMENT_MS_MAX,
     },
-    periodic,
+    periodic, reason,
     state::State,
 };
 
@@ -159,7 +159,11 @@ impl IssueTask {
             CreationResult::Unreachable(problem) => {
                 self.abandon(created).await;
                 let message = format!("failed to reach the external system: {problem}");
-                Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
+                Err(Error::new(
+                    Code::Unavailable,
+                    reason::SYSTEM_UNREACHABLE,
+                    message,
+                ))
             }
         };
         let is_issued = outcome.is_ok();

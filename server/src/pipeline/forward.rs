@@ -25,7 +25,7 @@ use tonic::{ConnectError, Request, Status};
 use tonic_types::StatusExt;
 
 use super::{Access, CallKind, CallResponse, Context};
-use crate::{error::Error, limits::FORWARD_GRACE_MS};
+use crate::{error::Error, limits::FORWARD_GRACE_MS, reason};
 
 /// Sends a call to the leader and returns its response.
 ///
@@ -61,7 +61,7 @@ pub async fn send(
             Ok(CallResponse::from_parts(response.body, response.wrap_info)?)
         }
         // The leader is sealed or not initialized, so there is no active node.
-        Ok(Err(status)) if has_reason(&status, &["SEALED", "NOT_INITIALIZED"]) => {
+        Ok(Err(status)) if has_reason(&status, &[reason::SEALED, reason::NOT_INITIALIZED]) => {
             Err(Error::no_active_node().into())
         }
         // A status with details is the leader's own error. One without comes from the transport.
@@ -155,7 +155,7 @@ pub fn prepare_forward(
 
 /// Returns whether a call failed because no node is active, in which case it was not started.
 pub fn is_no_active_node(status: &Status) -> bool {
-    has_reason(status, &["NO_ACTIVE_NODE"])
+    has_reason(status, &[reason::NO_ACTIVE_NODE])
 }
 
 /// Returns whether a status has one of these reasons.

@@ -22,6 +22,7 @@ use crate::{
     error::Error,
     limits::{KEEP_ALIVE_NAMED_MS_MAX, KEEP_ALIVE_TOKEN_MS_MAX},
     pipeline::{AnyCall, CallOptions, Pipeline},
+    reason,
 };
 
 /// The deadlines for a message's calls.
@@ -123,7 +124,7 @@ async fn renew_one(
             }
             Err(error) => {
                 response = failed_renewal(&error, Vec::new());
-                if response.reason == "INVALID_TOKEN" {
+                if response.reason == reason::INVALID_TOKEN {
                     return Ok(failed_renewal(&error, ids));
                 }
             }
@@ -140,7 +141,7 @@ async fn renew_one(
         Ok(renewed) => response.results = renewed.results,
         Err(error) => {
             let failed = failed_renewal(&error, ids);
-            match failed.reason == "INVALID_TOKEN" {
+            match failed.reason == reason::INVALID_TOKEN {
                 true => response = failed,
                 false => response.results = failed.results,
             }
@@ -177,7 +178,7 @@ where
 /// Returns whether the error concerns an external system, which affects only the token or lease
 /// that depends on it.
 fn is_external_system_error(error: &Status) -> bool {
-    reason(error) == "SYSTEM_UNREACHABLE"
+    reason(error) == reason::SYSTEM_UNREACHABLE
 }
 
 fn reason(error: &Status) -> String {

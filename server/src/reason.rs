@@ -1,0 +1,14 @@
+//! The error reasons that the server compares. `proto/tenure/v1/errors.proto` defines all reasons.
+
+/// This node is sealed.
+pub const SEALED: &str = "SEALED";
+/// This node does not belong to a cluster yet.
+pub const NOT_INITIALIZED: &str = "NOT_INITIALIZED";
+/// The cluster has no active node, so the call was not started.
+pub const NO_ACTIVE_NODE: &str = "NO_ACTIVE_NODE";
+/// The token is missing, unknown, expired or revoked.
+pub const INVALID_TOKEN: &str = "INVALID_TOKEN";
+/// Nothing is stored at the path.
+pub const SECRET_NOT_FOUND: &str = "SECRET_NOT_FOUND";
+/// An external system did not respond.
+pub const SYSTEM_UNREACHABLE: &str = "SYSTEM_UNREACHABLE";
