@@ -1,0 +1,249 @@
+//! The `config/` endpoints, which read, write and delete connections. They reject a change that
+//! would prevent issued users from being revoked, or lose a password that is being rotated.
+
+use std::borrow::Cow;
+
+use serde_json::json;
+use tenure_core::{lease::credential, request_error::RequestError, token::ErrorKind};
+
+use super::{
+    Connection,
+    fields::{
+        ALLOWED_ROLES, AUTHENTICATION, CERTIFICATE, CONNECTIONS, FIELDS, NO_POLICY, PASSWORD,
+        PLAIN, PLUGIN, POLICY, PRIVATE_KEY, ROTATION, SAME_DATABASE, SCRAM, TEMPLATE, TLS_CA, URL,
+        USERNAME, VERIFY,
+    },
+};
+use crate::{
+    backend::Reply,
+    database::{
+        DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer, POSTGRESQL_PLUGIN,
+    },
+    fields::Field,
+    limits::DATABASE_CONNECTIONS_MAX,
+    password_policy,
+    refusals::NOT_FOUND,
+    request::{Request, Scope},
+    secrets::database::{
+        change::pending,
+        settings, unsupported,
+        url::{database_target, redact},
+        username,
+    },
+};
+
+pub(crate) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
+    Ok(scope.get::<Connection>(scope.segment("name"))?.is_some())
+}
+
+pub(crate) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    request.list::<Connection>()
+}
+
+pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let connection = request.get::<Connection>(request.segment("name"))?;
+    let connection = connection.ok_or(NOT_FOUND)?;
+    let authentication = match connection.is_plain {
+        true => PLAIN,
+        false => SCRAM,
+    };
+    let mut data = json!({
+        PLUGIN.name: POSTGRESQL_PLUGIN,
+        ALLOWED_ROLES.name: connection.allowed_roles,
+        "root_credentials_rotate_statements": connection.rotation_statements,
+        POLICY.name: connection.password_policy,
+        "connection_details": {
+            URL.name: redact(&connection.url),
+            USERNAME.name: connection.username,
+            TEMPLATE.name: connection.username_template,
+            AUTHENTICATION.name: authentication,
+            TLS_CA.name: connection.ca_certificates,
+            CONNECTIONS.name: connection.connections_max,
+        },
+    });
+    settings::show(&connection.settings, &mut data);
+    Ok(Reply::json(data.to_string()))
+}
+
+pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let name = request.segment("name");
+    unsupported::reject(request, FIELDS)?;
+    let found = request.get::<Connection>(name)?;
+    if found.is_none() && request.text(&PLUGIN)?.is_none() {
+        return Err(RequestError::argument(
+            PLUGIN.name,
+            "this field is required",
+        ));
+    }
+    let mut connection = found.unwrap_or_default();
+    let old_url = connection.url.clone();
+    let (old, user) = (database_target(&old_url), connection.username.clone());
+    connection.update(request)?;
+    let change = connection.password_change.take();
+    let changes_login = request.is_given(&PASSWORD)
+        || user != connection.username
+        || old != database_target(&connection.url);
+    if changes_login
+        && (change.as_ref()).is_some_and(|change| change.is_unsettled(request.context.now))
+    {
+        return Err(pending());
+    }
+    if change.is_some() && user != connection.username {
+        let problem = "cannot be changed until the unfinished password rotation is resolved; run \
+             rotate-root first";
+        return Err(RequestError::argument(USERNAME.name, problem));
+    }
+    let is_verified = request.boolean(&VERIFY)?.unwrap_or(true);
+    // A password that the request supplies and the database accepts supersedes an unfinished
+    // rotation.
+    if !(request.is_given(&PASSWORD) && is_verified) {
+        connection.password_change = change;
+    }
+    if old != database_target(&connection.url)
+        && !request.boolean(&SAME_DATABASE)?.unwrap_or(false)
+        && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
+    {
+        return Err(in_use(
+            "connection_url points to a different database, and users issued by this \
+             connection still exist; revoke their leases first, or set same_database if only \
+             the address has changed",
+        ));
+    }
+    if is_verified {
+        let call = DatabaseCall {
+            server: connection.server(request, name),
+            work: DatabaseOperation::TestConnection,
+        };
+        if let DatabaseOutcome::Refused(problem) | DatabaseOutcome::Unreachable(problem) =
+            request.call_database(call)?
+        {
+            let message = format!("failed to log in to the database: {problem}");
+            return Err(RequestError::argument(URL.name, message));
+        }
+    }
+    let mut warnings = settings::update(&mut connection.settings, request)?;
+    // The URL can specify its own user.
+    let may_change_admin = user != connection.username || old_url != connection.url;
+    if may_change_admin
+        && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
+    {
+        warnings.extend(check_admin(
+            request,
+            connection.server(request, name),
+            is_verified,
+        )?);
+    }
+    request.put(name, &connection)?;
+    let policy = connection.password_policy.as_str();
+    if !policy.is_empty() && password_policy::find(request.context, policy)?.is_none() {
+        warnings.push(format!("{}: {NO_POLICY} yet", POLICY.name));
+    }
+    Ok(Reply {
+        warnings,
+        ..Reply::default()
+    })
+}
+
+/// Rejects an admin that could not revoke the connection's existing users. `verify_connection=false` does not skip
+/// the check, but turns an unreachable database into a warning.
+fn check_admin(
+    request: &Request<'_>,
+    server: DatabaseServer,
+    is_verified: bool,
+) -> Result<Option<String>, RequestError> {
+    let work = DatabaseOperation::CheckAdmin;
+    match request.call_database(DatabaseCall { server, work })? {
+        DatabaseOutcome::Done => Ok(None),
+        DatabaseOutcome::Refused(problem) => Err(in_use(format!(
+            "{problem}; grant these privileges, or revoke the leases first"
+        ))),
+        DatabaseOutcome::Unreachable(problem) => {
+            let problem =
+                format!("failed to check that the admin can revoke the existing users: {problem}");
+            match is_verified {
+                true => Err(RequestError::argument(URL.name, problem)),
+                false => Ok(Some(problem)),
+            }
+        }
+    }
+}
+
+/// Deletes a connection, unless it is still needed to revoke issued users.
+pub(crate) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let name = request.segment("name");
+    if credential::connection_has_credentials(request.context.view, request.mount.id, name)? {
+        return Err(in_use(
+            "users issued by this connection still exist; revoke their leases first",
+        ));
+    }
+    let connection = request.get::<Connection>(name)?;
+    let change = connection.and_then(|connection| connection.password_change);
+    // Deleting the connection now would lose a new password that may still take effect.
+    if change.is_some_and(|change| change.is_unsettled(request.context.now)) {
+        return Err(pending());
+    }
+    request.delete::<Connection>(name);
+    Ok(Reply::default())
+}
+
+fn in_use(message: impl Into<Cow<'static, str>>) -> RequestError {
+    RequestError::new(ErrorKind::FailedPrecondition, "CONNECTION_IN_USE", "").with_message(message)
+}
+
+impl Connection {
+    /// Applies the fields of a write request. Omitted fields keep their values.
+    fn update(&mut self, request: &mut Request<'_>) -> Result<(), RequestError> {
+        let text = |field: &Field, old: &str| {
+            Ok::<_, RequestError>(request.text(field)?.unwrap_or(old.to_owned()))
+        };
+        self.url = text(&URL, &self.url)?;
+        self.username = text(&USERNAME, &self.username)?;
+        self.ca_certificates = text(&TLS_CA, &self.ca_certificates)?;
+        self.certificate = text(&CERTIFICATE, &self.certificate)?;
+        if let Some(key) = request.text(&PRIVATE_KEY)?.filter(|key| !key.is_empty()) {
+            if !request.is_given(&CERTIFICATE) || self.certificate.is_empty() {
+                let problem = "send it together with tls_certificate";
+                return Err(RequestError::argument(PRIVATE_KEY.name, problem));
+            }
+            self.certificate = format!("{}\n{key}", self.certificate);
+        }
+        self.username_template = text(&TEMPLATE, &self.username_template)?;
+        self.password_policy = text(&POLICY, &self.password_policy)?;
+        if let Some(password) = request.text(&PASSWORD)? {
+            self.password = password;
+        }
+        if let Some(statements) = request.statements(&ROTATION)? {
+            self.rotation_statements = statements;
+        }
+        if let Some(roles) = request.texts(&ALLOWED_ROLES)? {
+            self.allowed_roles = roles;
+        }
+        if let Some(authentication) = request.text(&AUTHENTICATION)? {
+            self.is_plain = authentication == PLAIN;
+        }
+        if let Some(connections) = request.number(&CONNECTIONS)? {
+            let number = u32::try_from(connections).ok();
+            let number = number.filter(|_| connections <= DATABASE_CONNECTIONS_MAX);
+            let problem = format!("must be at most {DATABASE_CONNECTIONS_MAX}");
+            self.connections_max =
+                number.ok_or_else(|| RequestError::argument(CONNECTIONS.name, problem))?;
+        }
+        if self.url.is_empty() {
+            return Err(RequestError::argument(URL.name, "this field is required"));
+        }
+        if !self.username_template.is_empty() {
+            let params = username::UsernameParams {
+                display_name: "token",
+                role: "role",
+                now: request.context.now,
+            };
+            username::check(
+                TEMPLATE.name,
+                &self.username_template,
+                &params,
+                request.random,
+            )?;
+        }
+        Ok(())
+    }
+}
