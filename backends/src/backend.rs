@@ -10,10 +10,12 @@ use tenure_core::{
 use zeroize::Zeroizing;
 
 use crate::{
-    fields::Field,
+    fields::{Field, FieldKind},
     hooks::CredentialHooks,
+    pattern::{Capture, match_pattern},
+    refusals::UNSUPPORTED,
     request::{Request, Scope},
-    unsupported::Unsupported,
+    unsupported::{SNAPSHOT_PARAMETERS, Unsupported, review},
 };
 
 /// Handles a request to an endpoint.
@@ -48,6 +50,44 @@ pub struct Backend {
     /// Renews, revokes and rotates credentials. Set only for engines that create them in an
     /// external system.
     pub credentials: Option<CredentialHooks>,
+}
+
+impl Backend {
+    /// Returns the endpoint for a path relative to the mount, and the captured variables.
+    pub(crate) fn endpoint<'p>(
+        &'static self,
+        verb: Verb,
+        relative_path: &[&'p str],
+    ) -> Result<(&'static Endpoint, Vec<Capture<'p>>), RequestError> {
+        let (path, captures) = self
+            .pattern(relative_path)
+            .ok_or_else(|| self.no_such_path.clone())?;
+        for capture in &captures {
+            capture.check()?;
+        }
+        let is_complete = captures.iter().all(|capture| !capture.segments.is_empty());
+        let mut endpoints = self
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.path == path);
+        let found = endpoints.find(|endpoint| endpoint.verb == verb);
+        let found = found.filter(|_| is_complete || verb.is_list());
+        Ok((found.ok_or(UNSUPPORTED)?, captures))
+    }
+
+    /// Returns the best matching pattern. Segments are compared in order, and a literal beats a
+    /// variable.
+    pub(crate) fn pattern<'p>(
+        &self,
+        relative_path: &[&'p str],
+    ) -> Option<(&'static str, Vec<Capture<'p>>)> {
+        let matching = self.endpoints.iter().filter_map(|endpoint| {
+            let (rank, captures) = match_pattern(endpoint.path, relative_path)?;
+            Some((rank, endpoint.path, captures))
+        });
+        let best = matching.max_by(|(one, ..), (other, ..)| one.cmp(other));
+        best.map(|(_, path, captures)| (path, captures))
+    }
 }
 
 /// The login behaviour of an auth method.
@@ -122,6 +162,28 @@ impl Endpoint {
             run,
             help,
         }
+    }
+
+    /// Returns the names of the request fields, given as name and JSON text, that the endpoint ignores.
+    ///
+    /// # Errors
+    /// As for [`review`].
+    pub fn ignored_fields<'a>(
+        &self,
+        fields: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Vec<&'a str>, RequestError> {
+        let is_declared = |name: &str| {
+            let mut declared = self.fields.iter();
+            declared.any(|field| field.kind == FieldKind::Others || field.name == name)
+        };
+        let unused: Vec<_> = fields
+            .into_iter()
+            .filter(|(name, _)| !is_declared(name))
+            .collect();
+        if self.verb == Verb::Read {
+            review(&[SNAPSHOT_PARAMETERS], unused.iter().copied())?;
+        }
+        review(self.unsupported, unused)
     }
 }
 

@@ -14,9 +14,9 @@ use zeroize::Zeroizing;
 use crate::{
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOutcome},
+    failed_logins::{FailedLogins, LoginAttempt},
     follow_up::FollowUp,
     intent::IntentRecord,
-    lockout::{FailedLogins, LoginAttempt},
     refusals::UNREACHABLE,
 };
 
@@ -117,6 +117,13 @@ pub enum ExternalResult {
     IntentWritten(Secret<Vec<u8>>),
     /// The external system is currently unreachable.
     Unreachable,
+}
+
+impl IntentRecord {
+    /// Returns the result to give the request once the record is committed.
+    pub fn committed_result(&self) -> ExternalResult {
+        ExternalResult::IntentWritten(self.data.clone())
+    }
 }
 
 /// The external calls of one request, with their results. When the request is planned again, after

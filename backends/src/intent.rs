@@ -10,21 +10,16 @@ use tenure_core::{
     types::{MountId, Secret},
 };
 
-use crate::{
-    external_call::{ExternalCall, ExternalResult},
-    records::{Record, decode_bytes},
-    refusals::{NOT_FOUND, UNREACHABLE},
-    request::Request,
-};
+use crate::refusals::NOT_FOUND;
 
 /// A record that must be committed before its request continues. Does not implement `Debug` because
 /// it may hold secrets.
 #[derive(Clone)]
 pub struct IntentRecord {
-    mount: MountId,
-    kind: u8,
-    name: String,
-    data: Secret<Vec<u8>>,
+    pub(crate) mount: MountId,
+    pub(crate) kind: u8,
+    pub(crate) name: String,
+    pub(crate) data: Secret<Vec<u8>>,
 }
 
 /// Equality ignores the data, which is generated again each time the request is planned.
@@ -55,30 +50,5 @@ impl IntentRecord {
         };
         txn.insert::<BackendRows>(barrier, &key, &record, random)?;
         Ok(txn)
-    }
-
-    /// Returns the result to give the request once the record is committed.
-    pub fn committed_result(&self) -> ExternalResult {
-        ExternalResult::IntentWritten(self.data.clone())
-    }
-}
-
-impl Request<'_> {
-    /// Commits a record, once, before the request continues. Returns the record as it was
-    /// committed.
-    ///
-    /// # Errors
-    /// Fails while the commit is pending, like [`Request::call_external`].
-    pub fn write_intent<R: Record>(&self, name: &str, record: &R) -> Result<R, RequestError> {
-        let intent = IntentRecord {
-            mount: self.mount.id,
-            kind: R::KIND,
-            name: name.to_owned(),
-            data: Secret::new(record.encode_to_vec()),
-        };
-        match self.call_external(ExternalCall::WriteIntent(intent))? {
-            ExternalResult::IntentWritten(data) => decode_bytes(data),
-            _ => Err(UNREACHABLE),
-        }
     }
 }

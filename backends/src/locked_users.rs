@@ -12,7 +12,7 @@ use tenure_core::{
 use crate::{
     backend::LoginSupport,
     external_call::ExternalCalls,
-    lockout::{Failures, LockoutRules},
+    failed_logins::{Failures, LockoutRules},
     records::{Record, decode},
     request::Page,
 };

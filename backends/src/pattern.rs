@@ -8,49 +8,6 @@ use tenure_core::{
     },
 };
 
-use crate::{
-    backend::{Backend, Endpoint, Verb},
-    refusals::UNSUPPORTED,
-};
-
-impl Backend {
-    /// Returns the endpoint for a path relative to the mount, and the captured variables.
-    pub(crate) fn endpoint<'p>(
-        &'static self,
-        verb: Verb,
-        relative_path: &[&'p str],
-    ) -> Result<(&'static Endpoint, Vec<Capture<'p>>), RequestError> {
-        let (path, captures) = self
-            .pattern(relative_path)
-            .ok_or_else(|| self.no_such_path.clone())?;
-        for capture in &captures {
-            capture.check()?;
-        }
-        let is_complete = captures.iter().all(|capture| !capture.segments.is_empty());
-        let mut endpoints = self
-            .endpoints
-            .iter()
-            .filter(|endpoint| endpoint.path == path);
-        let found = endpoints.find(|endpoint| endpoint.verb == verb);
-        let found = found.filter(|_| is_complete || verb.is_list());
-        Ok((found.ok_or(UNSUPPORTED)?, captures))
-    }
-
-    /// Returns the best matching pattern. Segments are compared in order, and a literal beats a
-    /// variable.
-    pub(crate) fn pattern<'p>(
-        &self,
-        relative_path: &[&'p str],
-    ) -> Option<(&'static str, Vec<Capture<'p>>)> {
-        let matching = self.endpoints.iter().filter_map(|endpoint| {
-            let (rank, captures) = match_pattern(endpoint.path, relative_path)?;
-            Some((rank, endpoint.path, captures))
-        });
-        let best = matching.max_by(|(one, ..), (other, ..)| one.cmp(other));
-        best.map(|(_, path, captures)| (path, captures))
-    }
-}
-
 /// The path segments that a pattern variable captured.
 pub(crate) struct Capture<'a> {
     pub name: &'static str,
@@ -60,7 +17,7 @@ pub(crate) struct Capture<'a> {
 impl Capture<'_> {
     /// Checks the path limits against the captured name only, so the mount path and endpoint prefix
     /// do not count.
-    fn check(&self) -> Result<(), RequestError> {
+    pub fn check(&self) -> Result<(), RequestError> {
         let slashes = self.segments.len().saturating_sub(1);
         let bytes = self.segments.iter().map(|segment| segment.len());
         let is_long = self.segments.len() > PATH_SEGMENTS_MAX
@@ -74,7 +31,7 @@ impl Capture<'_> {
 
 /// How a pattern segment matches, from least to most specific.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum SegmentMatch {
+pub(crate) enum SegmentMatch {
     Rest,
     Variable,
     Literal,
@@ -83,7 +40,7 @@ enum SegmentMatch {
 
 /// Returns how each pattern segment matches and the captured variables, or `None` if the path does
 /// not match. `{x...}` also matches zero segments, so that the root can be listed.
-fn match_pattern<'p>(
+pub(crate) fn match_pattern<'p>(
     pattern: &'static str,
     relative_path: &[&'p str],
 ) -> Option<(Vec<SegmentMatch>, Vec<Capture<'p>>)> {

@@ -15,7 +15,9 @@ use tenure_core::{
 
 use crate::{
     backend::Reply,
-    refusals::NOT_FOUND,
+    external_call::{ExternalCall, ExternalResult},
+    intent::IntentRecord,
+    refusals::{NOT_FOUND, UNREACHABLE},
     request::{Request, Scope},
 };
 
@@ -114,6 +116,24 @@ impl Scope<'_> {
 }
 
 impl Request<'_> {
+    /// Commits a record, once, before the request continues. Returns the record as it was
+    /// committed.
+    ///
+    /// # Errors
+    /// Fails while the commit is pending, like [`Request::call_external`].
+    pub fn write_intent<R: Record>(&self, name: &str, record: &R) -> Result<R, RequestError> {
+        let intent = IntentRecord {
+            mount: self.mount.id,
+            kind: R::KIND,
+            name: name.to_owned(),
+            data: Secret::new(record.encode_to_vec()),
+        };
+        match self.call_external(ExternalCall::WriteIntent(intent))? {
+            ExternalResult::IntentWritten(data) => decode_bytes(data),
+            _ => Err(UNREACHABLE),
+        }
+    }
+
     /// Creates or replaces a record.
     ///
     /// # Errors

@@ -7,8 +7,6 @@
 use tenure_core::{request_error::RequestError, token::ErrorKind, types::Ttl};
 
 use crate::{
-    backend::{Endpoint, Verb},
-    fields::FieldKind,
     json,
     limits::{IGNORED_NAME_CHARS_MAX, IGNORED_NAMES_MAX},
 };
@@ -67,30 +65,6 @@ impl Unsupported {
             (_, Ok(number)) => text.trim().parse::<Ttl>().is_ok_and(|sent| sent == number),
             _ => text == default,
         }
-    }
-}
-
-impl Endpoint {
-    /// Returns the names of the request fields, given as name and JSON text, that the endpoint ignores.
-    ///
-    /// # Errors
-    /// As for [`review`].
-    pub fn ignored_fields<'a>(
-        &self,
-        fields: impl IntoIterator<Item = (&'a str, &'a str)>,
-    ) -> Result<Vec<&'a str>, RequestError> {
-        let is_declared = |name: &str| {
-            let mut declared = self.fields.iter();
-            declared.any(|field| field.kind == FieldKind::Others || field.name == name)
-        };
-        let unused: Vec<_> = fields
-            .into_iter()
-            .filter(|(name, _)| !is_declared(name))
-            .collect();
-        if self.verb == Verb::Read {
-            review(&[SNAPSHOT_PARAMETERS], unused.iter().copied())?;
-        }
-        review(self.unsupported, unused)
     }
 }
 

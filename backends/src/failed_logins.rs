@@ -1,0 +1,350 @@
+//! Counts consecutive failed logins by name, in a fixed-size table in the active node's memory.
+//! `lockout` decides what is counted, and commits the locks.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "failed login counts are shared between threads"
+)]
+
+use std::{
+    num::NonZeroU32,
+    sync::{Mutex, PoisonError},
+};
+
+use tenure_core::{
+    barrier::NameHash,
+    state::MountRecord,
+    types::{MountId, Ttl, UnixMillis},
+};
+
+use crate::limits::{FAILED_LOGIN_NAMES_MAX, LOGIN_FAILURES_MAX, LOGIN_LOCK_SECONDS};
+
+/// Number of slots in each set of the set-associative table.
+const WAYS: usize = 8;
+/// Number of sets in the table.
+const SETS: usize = FAILED_LOGIN_NAMES_MAX / WAYS;
+const LOCK: Ttl = match Ttl::from_seconds(LOGIN_LOCK_SECONDS) {
+    Ok(ttl) => ttl,
+    Err(_) => Ttl::ZERO,
+};
+
+/// The lockout settings of an auth method.
+#[derive(Clone, Copy)]
+pub(crate) struct LockoutRules {
+    threshold: u32,
+    lock: Ttl,
+    reset: Ttl,
+}
+
+impl LockoutRules {
+    /// Returns the mount's settings, or `None` if lockout is disabled.
+    pub fn for_mount(mount: &MountRecord) -> Option<Self> {
+        let lockout = mount.user_lockout.unwrap_or_default();
+        (!lockout.disabled).then(|| Self {
+            threshold: lockout
+                .threshold
+                .map_or(LOGIN_FAILURES_MAX, NonZeroU32::get),
+            lock: lockout.duration.unwrap_or(LOCK),
+            reset: lockout.counter_reset.unwrap_or(LOCK),
+        })
+    }
+}
+
+/// The count of consecutive failed logins for a name. It is stored under the user's name once it
+/// locks the user.
+#[derive(Clone, Copy, prost::Message)]
+pub(crate) struct Failures {
+    // Tag 1 is reserved: it held the lock's expiry time.
+    #[prost(uint32, tag = "2")]
+    count: u32,
+    #[prost(uint64, tag = "3")]
+    last_ms: u64,
+}
+
+impl Failures {
+    /// Returns whether these failures lock the name at `now`.
+    pub fn is_locked(&self, rules: &LockoutRules, now: UnixMillis) -> bool {
+        self.count >= rules.threshold && now < self.last().saturating_add(rules.lock)
+    }
+
+    /// Returns the count that a new failure adds to, which is 0 after the counter reset time.
+    fn current_count(&self, rules: &LockoutRules, now: UnixMillis) -> u32 {
+        match now < self.last().saturating_add(rules.reset) {
+            true => self.count,
+            false => 0,
+        }
+    }
+
+    fn last(&self) -> UnixMillis {
+        UnixMillis::new(self.last_ms)
+    }
+}
+
+/// The user name that a login attempt claims.
+pub struct LoginAttempt {
+    pub(crate) mount: MountId,
+    /// The auth method's path, for the log.
+    pub mount_path: String,
+    /// The user or role name, for the log. Unlike `name`, it is never a secret.
+    pub display_name: String,
+    pub(crate) name: String,
+    /// Whether the user exists. A user created after failed attempts on its name starts with a
+    /// count of zero.
+    pub(crate) exists: bool,
+    /// The key of the name's failure count.
+    pub hash: NameHash,
+    /// `None` if lockout is disabled for the mount.
+    pub(crate) rules: Option<LockoutRules>,
+    /// The stored failures from the name's last lockout.
+    pub(crate) stored_failures: Failures,
+}
+
+impl LoginAttempt {
+    /// Returns whether a committed lock is in effect.
+    pub(crate) fn is_locked(&self, now: UnixMillis) -> bool {
+        let rules = self.rules.as_ref();
+        rules.is_some_and(|rules| self.stored_failures.is_locked(rules, now))
+    }
+}
+
+/// The failure count of one name.
+#[derive(Clone, Copy, Default)]
+struct FailureSlot {
+    name: Option<NameHash>,
+    exists: bool,
+    failures: Failures,
+    /// When both the lock and the count have expired.
+    until: UnixMillis,
+}
+
+impl FailureSlot {
+    fn matches(&self, claim: &LoginAttempt) -> bool {
+        self.name == Some(claim.hash) && self.exists == claim.exists
+    }
+
+    /// Returns the eviction priority. The slot with the lowest weight is evicted first.
+    fn weight(&self, now: UnixMillis) -> u32 {
+        match now < self.until {
+            true => self.failures.count,
+            false => 0,
+        }
+    }
+}
+
+/// Counts consecutive failed logins by name. The table is allocated at the first login.
+#[derive(Default)]
+pub struct FailedLogins(Mutex<Vec<[FailureSlot; WAYS]>>);
+
+impl FailedLogins {
+    fn with_set<T>(&self, name: NameHash, f: impl FnOnce(&mut [FailureSlot; WAYS]) -> T) -> T {
+        let mut sets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if sets.is_empty() {
+            sets.resize(SETS, Default::default());
+        }
+        // The hash is keyed, so an attacker cannot target another name's set.
+        let [first, second, ..] = *name.as_bytes();
+        f(&mut sets[usize::from(u16::from_be_bytes([first, second])) % SETS])
+    }
+
+    /// Returns the failures counted on this node, if they currently lock the name.
+    pub(crate) fn locking_failures(
+        &self,
+        claim: &LoginAttempt,
+        now: UnixMillis,
+    ) -> Option<Failures> {
+        let rules = claim.rules?;
+        self.with_set(claim.hash, |set| {
+            let slot = set.iter().find(|slot| slot.matches(claim))?;
+            (slot.failures.is_locked(&rules, now)).then_some(slot.failures)
+        })
+    }
+
+    /// Counts a failure. Returns whether this failure locks the name.
+    pub(crate) fn count(&self, claim: &LoginAttempt, now: UnixMillis) -> bool {
+        let Some(rules) = claim.rules else {
+            return false;
+        };
+        self.with_set(claim.hash, |set| {
+            // Use the name's own slot, or evict the one with the lowest weight.
+            let rank =
+                |slot: &&mut FailureSlot| (!slot.matches(claim), slot.weight(now), slot.until);
+            let Some(slot) = set.iter_mut().min_by_key(rank) else {
+                return false;
+            };
+            let counted = match slot.matches(claim) {
+                true => slot.failures,
+                false => Failures::default(),
+            };
+            let current_count = |failures: Failures| failures.current_count(&rules, now);
+            let before = current_count(counted).max(current_count(claim.stored_failures));
+            let failures = Failures {
+                count: before.saturating_add(1),
+                last_ms: now.get(),
+            };
+            *slot = FailureSlot {
+                name: Some(claim.hash),
+                exists: claim.exists,
+                failures,
+                until: now.saturating_add(rules.lock.max(rules.reset)),
+            };
+            failures.is_locked(&rules, now) && !counted.is_locked(&rules, now)
+        })
+    }
+
+    /// Resets a name's count, including failures from before the user existed. Called after a
+    /// successful login, an unlock, or the commit of the lock.
+    pub fn forget(&self, name: NameHash) {
+        self.with_set(name, |set| {
+            for slot in set.iter_mut().filter(|slot| slot.name == Some(name)) {
+                *slot = FailureSlot::default();
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_core::{
+        request_error::RequestError, state::Mounts, testing::TestRandom, token::Plan,
+    };
+
+    use super::*;
+    use crate::{auth::userpass, lock, testing::TestCluster};
+
+    const RULES: LockoutRules = LockoutRules {
+        threshold: LOGIN_FAILURES_MAX,
+        lock: LOCK,
+        reset: LOCK,
+    };
+
+    fn claim(mount: MountId, number: u64) -> LoginAttempt {
+        let bytes = [number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes(); 2].concat();
+        LoginAttempt {
+            mount,
+            mount_path: String::new(),
+            display_name: String::new(),
+            name: String::new(),
+            exists: true,
+            hash: NameHash::from_slice(&bytes).unwrap(),
+            rules: Some(RULES),
+            stored_failures: Failures::default(),
+        }
+    }
+
+    #[test]
+    fn failures_lock_name_until_reset() {
+        let mount = MountId::issue(&mut TestRandom::new(1));
+        let (failed, now) = (FailedLogins::default(), UnixMillis::new(1_000));
+        let (one, other) = (claim(mount, 1), claim(mount, 2));
+        let unknown_user = LoginAttempt {
+            exists: false,
+            ..claim(mount, 1)
+        };
+        let is_locked = |claim, now| failed.locking_failures(claim, now).is_some();
+        for count in 1..=LOGIN_FAILURES_MAX {
+            assert!(!is_locked(&one, now));
+            assert_eq!(failed.count(&one, now), count == LOGIN_FAILURES_MAX);
+        }
+        assert!(is_locked(&one, now));
+        assert!(!is_locked(&other, now) && !is_locked(&unknown_user, now));
+        let over = now.saturating_add(LOCK);
+        assert!(!is_locked(&one, over));
+        assert!(!failed.count(&one, over));
+        for _ in 2..LOGIN_FAILURES_MAX {
+            failed.count(&one, over);
+        }
+        failed.forget(one.hash);
+        assert!(!failed.count(&one, over) && !is_locked(&one, over));
+    }
+
+    /// As in Vault and OpenBao, a lock can outlast the failure count, and the count can outlast the
+    /// lock.
+    #[test]
+    fn mount_settings_control_threshold_and_duration() {
+        let mount = MountId::issue(&mut TestRandom::new(1));
+        let seconds = |seconds| Ttl::from_seconds(seconds).unwrap();
+        let at = |at| UnixMillis::new(1_000_000).saturating_add(seconds(at));
+        let with_rules = |threshold, lock, reset| LoginAttempt {
+            rules: Some(LockoutRules {
+                threshold,
+                lock: seconds(lock),
+                reset: seconds(reset),
+            }),
+            ..claim(mount, 1)
+        };
+        let failed = FailedLogins::default();
+        let long_lock = with_rules(2, 100, 10);
+        assert!(!failed.count(&long_lock, at(0)) && !failed.count(&long_lock, at(10)));
+        assert!(failed.count(&long_lock, at(19)));
+        // A concurrent failure does not lock the name a second time.
+        assert!(!failed.count(&long_lock, at(19)));
+        let is_locked = |claim, now| failed.locking_failures(claim, now).is_some();
+        assert!(is_locked(&long_lock, at(118)) && !is_locked(&long_lock, at(119)));
+        // The mount's current settings apply.
+        let milder = [with_rules(4, 100, 10), with_rules(2, 5, 10)];
+        let none = LoginAttempt {
+            rules: None,
+            ..claim(mount, 1)
+        };
+        for claim in milder.iter().chain([&none]) {
+            assert!(!is_locked(claim, at(30)));
+        }
+
+        failed.forget(long_lock.hash);
+        let long_memory = with_rules(2, 10, 100);
+        assert!(!failed.count(&long_memory, at(0)) && failed.count(&long_memory, at(0)));
+        assert!(!is_locked(&long_memory, at(10)) && failed.count(&long_memory, at(10)));
+        // The same holds when the lock was committed and the count is no longer in memory.
+        let before = failed.locking_failures(&long_memory, at(10)).unwrap();
+        failed.forget(long_memory.hash);
+        let locked = LoginAttempt {
+            stored_failures: before,
+            ..long_memory
+        };
+        assert!(locked.is_locked(at(19)) && !locked.is_locked(at(20)));
+        assert!(failed.count(&locked, at(20)));
+        failed.forget(locked.hash);
+        assert!(!failed.count(&locked, at(110)));
+        for _ in 0..9 {
+            assert!(!failed.count(&none, at(110)));
+        }
+    }
+
+    #[test]
+    fn lock_is_not_written_after_unlock() {
+        let mut cluster = TestCluster::new(1);
+        cluster.mount("auth/up", &userpass::BACKEND);
+        let mount = cluster.rows::<Mounts>()[0].value[0].id;
+        let (failed, claim) = (FailedLogins::default(), claim(mount, 1));
+        for _ in 0..LOGIN_FAILURES_MAX {
+            failed.count(&claim, cluster.now);
+        }
+        let mut locks = || {
+            let written = cluster.commit(|context, random| {
+                let txn = lock(context, &claim, &failed, random)?;
+                let response = !txn.is_empty();
+                Ok::<_, RequestError>(Plan { txn, response })
+            });
+            written.unwrap()
+        };
+        assert!(locks());
+        failed.forget(claim.hash);
+        assert!(!locks());
+    }
+
+    /// A flood of names evicts other names from the flood first.
+    #[test]
+    fn name_with_most_failures_is_evicted_last() {
+        let mount = MountId::issue(&mut TestRandom::new(1));
+        let (failed, now) = (FailedLogins::default(), UnixMillis::new(1_000));
+        let tried = claim(mount, 0);
+        for _ in 1..LOGIN_FAILURES_MAX {
+            failed.count(&tried, now);
+        }
+        for number in 1..4 * FAILED_LOGIN_NAMES_MAX as u64 {
+            failed.count(&claim(mount, number), now);
+        }
+        assert!(failed.count(&tried, now) && failed.locking_failures(&tried, now).is_some());
+        assert!(size_of::<FailureSlot>() * FAILED_LOGIN_NAMES_MAX <= 3 << 20);
+    }
+}
