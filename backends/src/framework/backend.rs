@@ -4,12 +4,12 @@
 
 pub use tenure_core::mount::MountKind;
 use tenure_core::{
-    lease::LeaseInfo, policy::Operation, request_error::RequestError, state::MountRecord,
-    token::TokenParams, types::Ttl,
+    lease::LeaseInfo, policy::Operation, request_error::RequestError, token::TokenParams,
+    types::Ttl,
 };
 use zeroize::Zeroizing;
 
-use crate::{
+use super::{
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
     pattern::{Capture, match_pattern},
@@ -102,11 +102,6 @@ pub struct LoginSupport {
 }
 
 impl LoginSupport {
-    /// Returns the mount's login behaviour, or `None` if it does not support logins.
-    pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
-        Backend::for_mount(mount)?.logins.as_ref()
-    }
-
     /// Returns the canonical form of a user name.
     pub fn normalize_name(&self, name: &str) -> String {
         match self.case_insensitive {

@@ -16,7 +16,7 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
-use crate::{
+use super::{
     aws::{AwsCall, AwsOutcome, AwsValues},
     database::{DatabaseCall, DatabaseOutcome},
     external_call::{

@@ -11,7 +11,7 @@ use tenure_core::{
     types::Path,
 };
 
-use crate::{
+use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     external_call::ExternalCalls,
     fields::{self, Body},

@@ -9,10 +9,8 @@ use tenure_core::{
     types::{Cidrs, Ttl, TtlError, limits::SECRET_DATA_BYTES_MAX},
 };
 
-use crate::{
-    json::{self, DATA_BOUNDS, JsonError, Object, Reader},
-    refusals::too_large,
-};
+use super::refusals::too_large;
+use crate::json::{self, DATA_BOUNDS, JsonError, Object, Reader};
 
 /// A request field of an endpoint.
 #[derive(Clone, Copy, Debug)]

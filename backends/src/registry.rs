@@ -1,13 +1,33 @@
-//! Looks up and validates backends by mount type and options.
+//! The list of all backends, and their lookup by mount type and options. No other shared module
+//! imports a backend.
 
 use std::collections::BTreeMap;
 
 use tenure_core::{request_error::RequestError, state::MountRecord};
 
 use crate::{
-    ALL,
-    backend::{Backend, MountKind},
+    auth,
+    framework::backend::{Backend, LoginSupport, MountKind},
+    identity, password_policy, secrets,
 };
+
+/// All backends. Register a new backend here.
+pub static ALL: &[&Backend] = &[
+    &secrets::aws::BACKEND,
+    &secrets::kv::V1,
+    &secrets::kv::V2,
+    &secrets::cubbyhole::BACKEND,
+    &secrets::database::BACKEND,
+    &secrets::transit::BACKEND,
+    &secrets::totp::BACKEND,
+    &identity::BACKEND,
+    &password_policy::BACKEND,
+    &auth::aws::BACKEND,
+    &auth::userpass::BACKEND,
+    &auth::approle::BACKEND,
+    &auth::kubernetes::BACKEND,
+    &auth::github::BACKEND,
+];
 
 impl Backend {
     /// Returns the mount's backend, or `None` if this build does not include it.
@@ -18,6 +38,13 @@ impl Backend {
         });
         let version = mount.version();
         matching.find(|backend| backend.version.is_none_or(|supported| supported == version))
+    }
+}
+
+impl LoginSupport {
+    /// Returns the mount's login behaviour, or `None` if it does not support logins.
+    pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
+        Backend::for_mount(mount)?.logins.as_ref()
     }
 }
 

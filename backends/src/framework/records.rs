@@ -13,7 +13,7 @@ use tenure_core::{
     types::{MountId, Secret, limits::PAGE_ROWS_MAX},
 };
 
-use crate::{
+use super::{
     backend::Reply,
     external_call::{ExternalCall, ExternalResult},
     intent::IntentRecord,

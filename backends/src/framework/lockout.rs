@@ -15,7 +15,7 @@ use tenure_core::{
     types::{MountId, UnixMillis},
 };
 
-use crate::{
+use super::{
     external_call::ExternalCalls,
     failed_logins::{FailedLogins, Failures, LockoutRules, LoginAttempt},
     records::{self, Record},

@@ -8,7 +8,7 @@ use tenure_core::{
     types::{MountId, Ttl},
 };
 
-use crate::{
+use crate::framework::{
     backend::Backend,
     external_call::ExternalCalls,
     hooks::{CredentialHooks, CredentialRevocation},

@@ -9,8 +9,8 @@ use tenure_core::{
     types::{MountId, UnixMillis},
 };
 
-use crate::{
-    credentials::{hooks, with_hooks},
+use super::credentials::{hooks, with_hooks};
+use crate::framework::{
     database::DatabaseServer,
     follow_up::{PasswordOwner, Rotation, RotationOutcome},
     hooks::{DuePasswords, RotationHooks, ScanPage},

@@ -10,7 +10,7 @@ use tenure_core::{
     types::{Secret, UnixMillis, limits::PAGE_ROWS_MAX},
 };
 
-use crate::{
+use super::{
     backend::Reply,
     records::{Record, RecordName, decode},
     request::{Request, Scope},

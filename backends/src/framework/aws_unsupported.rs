@@ -1,6 +1,6 @@
 //! Unsupported fields that the AWS auth method and the AWS secrets engine share.
 
-use crate::unsupported::Unsupported;
+use super::unsupported::Unsupported;
 
 /// Vault's workload identity federation.
 pub(crate) const WORKLOAD_IDENTITY: Unsupported = Unsupported::rejected(

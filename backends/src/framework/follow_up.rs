@@ -9,7 +9,7 @@ use tenure_core::{
     types::{MountId, UnixMillis},
 };
 
-use crate::{
+use super::{
     aws::AwsCredentialSteps,
     database::{DatabaseCall, DatabaseServer},
 };

@@ -9,7 +9,7 @@ use tenure_core::{
     types::{Path, limits::PAGE_ROWS_MAX},
 };
 
-use crate::{
+use crate::framework::{
     backend::LoginSupport,
     external_call::ExternalCalls,
     failed_logins::{Failures, LockoutRules},

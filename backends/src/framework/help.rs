@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::{
+use super::{
     backend::{Backend, Endpoint, Verb},
     fields::{Field, FieldKind},
 };

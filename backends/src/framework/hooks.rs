@@ -9,7 +9,7 @@ use tenure_core::{
     types::{Ttl, UnixMillis},
 };
 
-use crate::{
+use super::{
     aws::AwsUserRevocation,
     database::{DatabaseServer, DatabaseUserRevocation},
     external_call::ExternalCalls,

@@ -2,7 +2,7 @@
 
 use tenure_core::request_error::RequestError;
 
-use crate::fields::Field;
+use super::fields::Field;
 
 const SCHEME: &str = "https://";
 

@@ -3,7 +3,7 @@
 
 use tenure_core::{policy::Operation, state::MountRecord};
 
-use crate::{
+use crate::framework::{
     backend::{Backend, Verb},
     fields::{Field, FieldKind},
 };

@@ -8,12 +8,12 @@ use tenure_core::{
     types::MountId,
 };
 
-use crate::{
+use super::route::Planned;
+use crate::framework::{
     backend::{Backend, EndpointHandler, Reply},
     external_call::ExternalCalls,
     fields::Body,
     request::{Page, Request, Scope},
-    route::Planned,
 };
 
 /// Returns the mounts whose backend has a periodic task.

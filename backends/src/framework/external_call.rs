@@ -11,7 +11,7 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
-use crate::{
+use super::{
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOutcome},
     failed_logins::{FailedLogins, LoginAttempt},

@@ -1,0 +1,9 @@
+//! The server's entry points. Each looks up a mount's backend in the registry, and runs its
+//! endpoints or hooks or reads its declarations. Backends do not import this module.
+
+pub(crate) mod audit;
+pub(crate) mod credentials;
+pub(crate) mod locked_users;
+pub(crate) mod periodic;
+pub(crate) mod rotation;
+pub(crate) mod route;

@@ -1,0 +1,24 @@
+//! The types and helpers that backends are written with. Nothing here imports a backend or the
+//! registry. The crate root re-exports these modules.
+
+pub mod aws;
+pub(crate) mod aws_unsupported;
+pub mod backend;
+pub mod database;
+pub(crate) mod expiring;
+pub mod external_call;
+pub(crate) mod failed_logins;
+pub mod fields;
+pub mod follow_up;
+pub(crate) mod help;
+pub mod hooks;
+pub mod https_server;
+pub mod intent;
+pub(crate) mod lockout;
+pub(crate) mod name_template;
+pub(crate) mod pattern;
+pub(crate) mod records;
+pub(crate) mod refusals;
+pub(crate) mod request;
+pub(crate) mod secret_bytes;
+pub mod unsupported;
