@@ -1,7 +1,7 @@
 //! Describes calls to AWS IAM and STS. The server resolves credentials, signs the request and
 //! parses the response.
 
-pub use tenure_core::outbound::{AwsEndpoint, AwsKeys, AwsValues};
+pub use tenure_aws_types::{AwsEndpoint, AwsKeys, AwsValues};
 use tenure_core::types::Secret;
 
 /// A call to AWS. Does not implement `Debug` because it holds secrets.

@@ -7,7 +7,8 @@ mod services;
 
 use std::time::{Duration, SystemTime};
 
-use tenure_core::{outbound::AwsKeys, types::Secret};
+use tenure_aws_types::AwsKeys;
+use tenure_core::types::Secret;
 use tokio::sync::Mutex;
 
 /// How long before their expiry temporary credentials are refreshed.

@@ -13,7 +13,7 @@ use aws_sigv4::{
 };
 use http::Uri;
 pub use login::login;
-pub use tenure_core::outbound::{AwsEndpoint, AwsKeys};
+pub use tenure_aws_types::{AwsEndpoint, AwsKeys};
 use zeroize::Zeroizing;
 
 /// The credential provider name that the signing library requires. It is not sent.

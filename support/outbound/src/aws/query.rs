@@ -1,6 +1,7 @@
 //! The AWS Query protocol of IAM and STS: form-encoded requests and XML responses.
 
-use tenure_core::{outbound::AwsValues, types::Secret};
+use tenure_aws_types::AwsValues;
+use tenure_core::types::Secret;
 use zeroize::Zeroizing;
 
 use crate::https::SendError;

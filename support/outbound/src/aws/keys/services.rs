@@ -8,8 +8,9 @@ use std::{
 
 use http::Uri;
 use serde::Deserialize;
+use tenure_aws_types::{AwsEndpoint, AwsKeys};
 use tenure_core::{
-    outbound::{AwsEndpoint, AwsKeys, HttpsRequest},
+    outbound::HttpsRequest,
     types::{Secret, UnixMillis},
 };
 use zeroize::Zeroizing;

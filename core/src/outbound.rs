@@ -1,10 +1,6 @@
 //! Data types that describe requests to external services. This module makes no network calls.
 
-mod aws;
-
 use zeroize::Zeroizing;
-
-pub use aws::{AwsEndpoint, AwsKeys, AwsValues};
 
 /// An HTTPS request to an external service.
 #[derive(Clone, PartialEq, Eq)]

@@ -1,6 +1,9 @@
-//! AWS credentials, endpoints and response values.
+//! AWS credentials, endpoints and response values. The backends describe AWS calls with these
+//! types, and `tenure-outbound` signs and sends them. This crate makes no network calls.
 
-use crate::types::Secret;
+#![forbid(unsafe_code)]
+
+use tenure_core::types::Secret;
 
 /// The signing region of the global endpoints, which serve all of AWS except China and GovCloud.
 const GLOBAL_REGION: &str = "us-east-1";
