@@ -12,10 +12,11 @@ use std::{
 };
 
 use tenure_backends::{
-    DuePasswords, begin_rotation, due_passwords, finish_rotation,
+    DuePasswords, begin_rotation,
+    database::{DatabaseCall, DatabaseOperation, DatabaseOutcome},
+    due_passwords, finish_rotation,
     follow_up::{PasswordOwner, Rotation, RotationOutcome},
     mounts_with_passwords,
-    postgres::{PostgresCall, PostgresOperation, PostgresOutcome},
 };
 use tenure_core::{
     lease::credential::CreationOutcome,
@@ -33,6 +34,7 @@ use super::credentials::{CredentialManager, TxnPlanner, commit};
 use crate::{
     error::Error,
     limits::{DATABASE_ISSUE_BEGIN_MS_MAX, DATABASE_STATEMENT_MS_MAX, PASSWORD_CONNECTIONS_MAX},
+    reason,
     state::State,
 };
 
@@ -183,19 +185,21 @@ impl RotationDeps {
     /// database succeeds.
     async fn rotate_all(self, due: DuePasswords) -> (ConnectionKey, Vec<RotationAttempt>) {
         let connection = due.server.connection;
-        let call = PostgresCall {
+        let call = DatabaseCall {
             server: due.server,
-            work: PostgresOperation::LogIn,
+            work: DatabaseOperation::LogIn,
         };
-        let databases = &self.credentials.databases;
+        let drivers = &self.credentials.drivers;
         let mut attempts: Vec<RotationAttempt> = due
             .owners
             .into_iter()
             .map(|target| (target, false))
             .collect();
         for (target, is_changed) in &mut attempts {
-            let reached = databases.call(&call, Instant::now() + STEP_TIMEOUT).await;
-            if reached != PostgresOutcome::Done {
+            let reached = drivers
+                .call_database(&call, Instant::now() + STEP_TIMEOUT)
+                .await;
+            if reached != DatabaseOutcome::Done {
                 break;
             }
             let changed = self.rotate_due(target).await;
@@ -239,7 +243,11 @@ pub async fn rotate(
     credentials: &CredentialManager,
     rotation: &Rotation,
 ) -> Result<(), Error> {
-    let (node, databases) = (&state.node, &credentials.databases);
+    let (node, server) = (&state.node, &rotation.call.server);
+    let driver = credentials
+        .drivers
+        .database(server)
+        .map_err(Error::internal)?;
     let latest = rotation.started_at.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
     // If this node stops being active, the next active node can resume the rotation.
     let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
@@ -249,21 +257,22 @@ pub async fn rotate(
     let attempt_end =
         Instant::now() + Duration::from_millis(attempt_end.saturating_sub(node.cluster_time_ms()));
     let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-    let (result, applied) = databases
-        .rotate(&rotation.call, &is_in_time, deadline)
+    let user = rotation.call.work.statements();
+    let (result, applied) = driver
+        .set_password(server, user, &is_in_time, deadline)
         .await;
     let outcome = match (&rotation.probes, applied) {
         (_, CreationOutcome::NotCreated) => RotationOutcome::Untouched,
         (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
-        (None, CreationOutcome::Finished) if result == PostgresOutcome::Done => {
+        (None, CreationOutcome::Finished) if result == DatabaseOutcome::Done => {
             RotationOutcome::Changed
         }
         (None, CreationOutcome::Finished) => RotationOutcome::Untouched,
-        (Some(proofs), CreationOutcome::Finished) => {
-            let next = databases.accepts_password(&proofs.next, attempt_end).await;
-            let old = databases.accepts_password(&proofs.old, attempt_end).await;
+        (Some(probes), CreationOutcome::Finished) => {
+            let next = driver.accepts_password(&probes.next, attempt_end).await;
+            let old = driver.accepts_password(&probes.old, attempt_end).await;
             let is_set =
-                result == PostgresOutcome::Done && rotation.call.work != PostgresOperation::LogIn;
+                result == DatabaseOutcome::Done && rotation.call.work != DatabaseOperation::LogIn;
             verified_outcome(is_set, old, next)
         }
     };
@@ -303,12 +312,16 @@ pub async fn rotate(
     };
     match result {
         _ if outcome == RotationOutcome::Changed => Ok(()),
-        PostgresOutcome::Done if rotation.call.work == PostgresOperation::LogIn => Ok(()),
-        PostgresOutcome::Done => rejected("failed to log in with the new password"),
-        PostgresOutcome::Refused(problem) => rejected(&problem),
-        PostgresOutcome::Unreachable(problem) => {
+        DatabaseOutcome::Done if rotation.call.work == DatabaseOperation::LogIn => Ok(()),
+        DatabaseOutcome::Done => rejected("failed to log in with the new password"),
+        DatabaseOutcome::Refused(problem) => rejected(&problem),
+        DatabaseOutcome::Unreachable(problem) => {
             let message = format!("failed to reach the external system: {problem}");
-            Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
+            Err(Error::new(
+                Code::Unavailable,
+                reason::SYSTEM_UNREACHABLE,
+                message,
+            ))
         }
     }
 }

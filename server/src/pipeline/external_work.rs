@@ -14,7 +14,6 @@ use tenure_backends::{
 use tenure_edge::listen::Applied;
 use tokio::{
     sync::Semaphore,
-    task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
@@ -24,8 +23,8 @@ use zeroize::Zeroizing;
 use super::Context;
 use crate::{
     effects::{
-        credentials::{CredentialManager, write_intent_record},
-        https, service_account,
+        calls::{self, compute_blocking},
+        credentials::CredentialManager,
     },
     error::Error,
     limits::{COMPUTATIONS_WAITING_MAX, SHORT_COMPUTATIONS_WAITING_MAX},
@@ -78,7 +77,7 @@ impl ExternalWork {
         ExternalCalls::new(Arc::clone(&self.failed_logins))
     }
 
-    /// Executes an external call. `claim` determines which of the pool's slots the caller may use.
+    /// Executes an external call, and adds its result to `results`.
     ///
     /// # Errors
     /// Too many computations are waiting, or the deadline has passed. A rejection or timeout from
@@ -86,36 +85,32 @@ impl ExternalWork {
     pub async fn execute(
         &self,
         state: &State,
-        external_call: &ExternalCall,
-        claim: SlotClass,
+        call: ExternalCall,
+        results: &mut ExternalCalls,
         context: &Context,
-    ) -> Result<ExternalResult, Error> {
-        match external_call {
+    ) -> Result<(), Error> {
+        // Authorized callers may use the reserved slots, so that unauthenticated logins cannot
+        // delay them.
+        let claim = match results.is_login_attempt() {
+            true => SlotClass::Common,
+            false => SlotClass::Unrestricted,
+        };
+        let result = match &call {
             ExternalCall::Compute { work, input } => {
                 let inputs = vec![input.clone()];
                 let outputs = self.compute(&self.slow, *work, inputs, claim, context);
-                Ok(ExternalResult::Computed(outputs.await?.pop().flatten()))
+                ExternalResult::Computed(outputs.await?.pop().flatten())
             }
             ExternalCall::ComputeParts { work, inputs } => {
                 let outputs = self.compute(&self.short, *work, inputs.clone(), claim, context);
-                Ok(ExternalResult::ComputedParts(outputs.await?))
+                ExternalResult::ComputedParts(outputs.await?)
             }
-            ExternalCall::Https(request) => Ok(https::send(request, context.deadline).await),
-            ExternalCall::ServiceAccount => Ok(ExternalResult::ServiceAccount(
-                service_account::read().await,
-            )),
-            ExternalCall::Postgres(call) => {
-                let databases = &self.credentials.databases;
-                Ok(ExternalResult::Postgres(
-                    databases.call(call, context.deadline).await,
-                ))
+            call => {
+                calls::execute(call, state, &self.credentials.drivers, context.deadline).await?
             }
-            ExternalCall::Aws(call) => {
-                let aws = &self.credentials.aws;
-                Ok(ExternalResult::Aws(aws.call(call, context.deadline).await))
-            }
-            ExternalCall::WriteIntent(intent) => write_intent_record(state, intent).await,
-        }
+        };
+        results.add(call, result);
+        Ok(())
     }
 
     /// Processes the inputs in sequence, releasing the worker to other callers in between.
@@ -148,21 +143,6 @@ impl ExternalWork {
         }
         Ok(outputs)
     }
-}
-
-/// Runs a computation on the blocking thread pool. `held` is dropped when it finishes.
-pub(crate) async fn compute_blocking(
-    work: Computation,
-    input: Zeroizing<Vec<u8>>,
-    held: impl Send + 'static,
-) -> Result<Output, Error> {
-    let computed = spawn_blocking(move || {
-        let _held = held;
-        (work.run)(&input)
-    });
-    computed
-        .await
-        .map_err(|_| Error::internal("computation failed unexpectedly"))
 }
 
 /// Longer than any node's uptime.

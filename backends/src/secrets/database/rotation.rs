@@ -17,28 +17,23 @@ use super::{
 };
 use crate::{
     backend::Reply,
-    credentials::{external_rejection, external_unreachable},
+    database::{DatabaseCall, DatabaseOperation, DatabaseServer},
     follow_up::{FollowUp, PasswordOwner, PasswordProbes, Rotation, RotationOutcome},
-    postgres::{PostgresCall, PostgresOperation, PostgresOutcome, PostgresServer},
+    hooks::{DuePasswords, ScanPage},
     records::{self, Record},
     request::{Request, Scope},
-    rotation::DuePasswords,
 };
 
 /// Checks that the database accepts a login, before anything is started.
 pub(super) fn check_server(
     request: &Request<'_>,
-    server: &PostgresServer,
+    server: &DatabaseServer,
 ) -> Result<(), RequestError> {
-    let call = PostgresCall {
+    let call = DatabaseCall {
         server: server.clone(),
-        work: PostgresOperation::LogIn,
+        work: DatabaseOperation::LogIn,
     };
-    match request.call_postgres(call)? {
-        PostgresOutcome::Done => Ok(()),
-        PostgresOutcome::Refused(problem) => Err(external_rejection(problem)),
-        PostgresOutcome::Unreachable(problem) => Err(external_unreachable(problem)),
-    }
+    request.call_database(call)?.check()
 }
 
 /// Rotates the password of the connection's user. The new password is never returned.
@@ -54,7 +49,7 @@ pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, RequestErr
     connection.password_change = change;
     let texts = (&*connection.rotation_statements, &*connection.username);
     let statements = set_password(texts, next, connection.is_plain)?;
-    let work = PostgresOperation::Run(statements);
+    let work = DatabaseOperation::Run(statements);
     let rotation = root_rotation(request, name, &connection, work);
     request.put(name, &connection)?;
     request.follow_up(FollowUp::Rotate(Box::new(rotation)));
@@ -77,10 +72,10 @@ fn root_rotation(
     scope: &Scope<'_>,
     name: &str,
     connection: &Connection,
-    work: PostgresOperation,
+    work: DatabaseOperation,
 ) -> Rotation {
     let server = connection.server(scope, name);
-    let with_password = |password: &Secret<String>| PostgresServer {
+    let with_password = |password: &Secret<String>| DatabaseServer {
         password: password.clone(),
         next_password: None,
         ..server.clone()
@@ -96,7 +91,7 @@ fn root_rotation(
             name: name.to_owned(),
         },
         started_at: scope.context.now,
-        call: PostgresCall { server, work },
+        call: DatabaseCall { server, work },
         probes,
         request: None,
     }
@@ -116,10 +111,10 @@ pub(super) fn page(
 }
 
 /// Returns the passwords that are due for rotation in one page of the mount's records.
-pub(crate) fn due(
+pub(super) fn due(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
-) -> Result<(Vec<DuePasswords>, Option<BackendKey>), RequestError> {
+) -> Result<ScanPage<DuePasswords>, RequestError> {
     let (now, rows) = (scope.context.now, page(scope, after)?);
     let mut due: BTreeMap<String, DuePasswords> = BTreeMap::new();
     for row in &rows {
@@ -162,7 +157,7 @@ pub(crate) fn due(
 
 /// Starts a rotation that is due. For a static role, it sets the new password. For a connection, it
 /// only checks the outcome of the last attempt, since no caller requested a rotation.
-pub(crate) fn begin_due(
+pub(super) fn begin_due(
     scope: &Scope<'_>,
     owner: &PasswordOwner,
     random: &mut dyn Random,
@@ -184,7 +179,7 @@ pub(crate) fn begin_due(
         PasswordChange::begin(&mut change, now, || Err(pending()))?;
         connection.password_change = change;
         records::write(scope.context, record_id, &connection, &mut txn, random)?;
-        let rotation = root_rotation(scope, name, &connection, PostgresOperation::LogIn);
+        let rotation = root_rotation(scope, name, &connection, DatabaseOperation::LogIn);
         return Ok(Some((txn, rotation)));
     }
     let role = scope.get::<StaticRole>(name)?;
@@ -201,7 +196,7 @@ pub(crate) fn begin_due(
 
 /// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
 /// is stale.
-pub(crate) fn finish(
+pub(super) fn finish(
     scope: &Scope<'_>,
     (owner, started_at): (&PasswordOwner, UnixMillis),
     outcome: RotationOutcome,

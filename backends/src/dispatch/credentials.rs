@@ -1,0 +1,81 @@
+//! Renews and revokes credentials in external systems through the hooks of the backend that issued
+//! them. The mount is looked up by ID, so it may have moved since.
+
+use tenure_core::{
+    request_error::RequestError,
+    state::{CredentialRecord, MountRecord},
+    token::Context,
+    types::{MountId, Ttl},
+};
+
+use crate::framework::{
+    backend::Backend,
+    external_call::ExternalCalls,
+    hooks::{CredentialHooks, CredentialRevocation},
+    request::Scope,
+};
+
+/// Updates a credential's expiry time in the external system when its lease is renewed.
+///
+/// # Errors
+/// Fails if the call is pending (see [`ExternalCalls::call`]), or if the external system rejects it
+/// or is unreachable.
+pub fn renew_credential(
+    context: Context<'_>,
+    record: &CredentialRecord,
+    ttl: Ttl,
+    calls: &ExternalCalls,
+) -> Result<(), RequestError> {
+    with_issuer(context, record, |hooks, scope| match hooks.renew {
+        Some(renew) => renew(scope, record, ttl, calls),
+        None => Ok(()),
+    })
+}
+
+/// Returns how to revoke a credential.
+///
+/// # Errors
+/// Fails if its mount or connection no longer exists.
+pub fn credential_revocation(
+    context: Context<'_>,
+    record: &CredentialRecord,
+) -> Result<CredentialRevocation, RequestError> {
+    with_issuer(context, record, |hooks, scope| {
+        (hooks.revoke)(scope, record)
+    })
+}
+
+fn with_issuer<T>(
+    context: Context<'_>,
+    record: &CredentialRecord,
+    f: impl FnOnce(&CredentialHooks, &Scope<'_>) -> Result<T, RequestError>,
+) -> Result<T, RequestError> {
+    let gone = || RequestError::invalid("the mount that issued the credential no longer exists");
+    with_hooks(context, record.mount, f)?.ok_or_else(gone)?
+}
+
+/// Returns the hooks of the mount's backend, if it issues external credentials.
+pub(crate) fn hooks(mount: &MountRecord) -> Option<&'static CredentialHooks> {
+    Backend::for_mount(mount)?.credentials.as_ref()
+}
+
+/// Runs `f` with the hooks and the scope of the mount with this ID. Returns `None` if the mount no
+/// longer exists or has no hooks.
+pub(crate) fn with_hooks<T>(
+    context: Context<'_>,
+    id: MountId,
+    f: impl FnOnce(&CredentialHooks, &Scope<'_>) -> T,
+) -> Result<Option<T>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let Some(mount) = mounts.find(|mount| mount.id == id) else {
+        return Ok(None);
+    };
+    let scope = Scope {
+        context,
+        caller: None,
+        mount,
+        captures: &[],
+    };
+    Ok(hooks(mount).map(|hooks| f(hooks, &scope)))
+}

@@ -1,0 +1,318 @@
+//! Lists and unlocks users who are locked out after too many failed logins. Names of nonexistent
+//! users are locked too, but are never listed.
+
+use tenure_core::{
+    policy::Operation,
+    request_error::RequestError,
+    state::{BackendRows, MountRecord, Table, Txn, key_of, range_of, successor},
+    token::{Action, Permit, RequiredAccess},
+    types::{Path, limits::PAGE_ROWS_MAX},
+};
+
+use crate::framework::{
+    backend::LoginSupport,
+    external_call::ExternalCalls,
+    failed_logins::{Failures, LockoutRules},
+    records::{Record, decode},
+    request::Page,
+};
+
+/// An operation on locked users.
+pub enum ManageLockedUsers {
+    /// Lists locked users.
+    List,
+    /// Unlocks a user.
+    Unlock {
+        /// The path that policies authorize.
+        path: Path,
+        /// The accessor of the auth method.
+        mount_accessor: String,
+        /// The user's name in that auth method.
+        name: String,
+    },
+}
+
+impl ManageLockedUsers {
+    /// Creates the action that unlocks a user.
+    ///
+    /// # Errors
+    /// Fails if the accessor and name do not form a valid path.
+    pub fn unlock(mount_accessor: &str, name: &str) -> Result<Self, RequestError> {
+        let path = format!("sys/locked-users/{mount_accessor}/unlock/{name}");
+        let path = Path::parse_logical(&path);
+        Ok(Self::Unlock {
+            path: path.map_err(|error| RequestError::argument("alias_identifier", error))?,
+            mount_accessor: mount_accessor.to_owned(),
+            name: name.to_owned(),
+        })
+    }
+}
+
+impl Action for ManageLockedUsers {
+    fn required_access(&self) -> RequiredAccess<'_> {
+        match self {
+            Self::List => RequiredAccess::new(Operation::Read, "sys/locked-users"),
+            Self::Unlock { path, .. } => RequiredAccess::new(Operation::Update, path.as_str()),
+        }
+    }
+}
+
+/// A locked user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockedUser {
+    /// The accessor of the auth method.
+    pub mount_accessor: String,
+    /// The user's name in that auth method.
+    pub name: String,
+}
+
+/// Returns a page of currently locked users, for one auth method or for all, and the next page's
+/// token, which is empty on the last page. Each page scans a bounded number of lock records,
+/// including expired ones.
+///
+/// # Errors
+/// Fails if the state cannot be read or the page token is invalid.
+pub fn locked_users(
+    permit: &Permit<'_, ManageLockedUsers>,
+    mount_accessor: Option<&str>,
+    page: Page<'_>,
+) -> Result<(Vec<LockedUser>, String), RequestError> {
+    let context = permit.context();
+    let after = page.start(BackendRows::read_key)?;
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let is_selected = |mount: &&MountRecord| {
+        mount_accessor.is_none_or(|accessor| mount.accessor == accessor)
+            && after.is_none_or(|after| after.mount <= mount.id)
+    };
+    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mut mounts: Vec<_> = mounts.filter(is_selected).collect();
+    mounts.sort_by_key(|mount| mount.id);
+
+    let mut users = Vec::new();
+    let mut remaining = page.limit.clamp(1, PAGE_ROWS_MAX);
+    for mount in mounts {
+        let prefix = [mount.id.as_bytes().as_slice(), &[Failures::KIND]].concat();
+        let (mut start, end) = range_of::<BackendRows>(&prefix);
+        if let Some(after) = after.filter(|after| after.mount == mount.id) {
+            start = successor(&key_of::<BackendRows>(&after));
+        }
+        let rules = LockoutRules::for_mount(mount);
+        loop {
+            let rows = (context.view).scan::<BackendRows>((start, end.clone()), remaining)?;
+            let Some(last) = rows.last().map(|row| row.key) else {
+                break;
+            };
+            remaining = remaining.saturating_sub(rows.len());
+            for row in rows {
+                let failures: Failures = decode(&row.value)?;
+                if rules.is_some_and(|rules| failures.is_locked(&rules, context.now)) {
+                    users.push(LockedUser {
+                        mount_accessor: mount.accessor.clone(),
+                        name: row.value.name,
+                    });
+                }
+            }
+            if remaining == 0 {
+                let mut token = Vec::new();
+                BackendRows::write_key(&last, &mut token);
+                return Ok((users, hex::encode(token)));
+            }
+            start = successor(&key_of::<BackendRows>(&last));
+        }
+    }
+    Ok((users, String::new()))
+}
+
+/// Unlocks the user named in the permit and resets the failure count. Succeeds even if the user is
+/// not locked.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn unlock_user(
+    permit: &Permit<'_, ManageLockedUsers>,
+    calls: &ExternalCalls,
+) -> Result<Txn, RequestError> {
+    let (context, mut txn) = (permit.context(), Txn::default());
+    let ManageLockedUsers::Unlock {
+        mount_accessor,
+        name,
+        ..
+    } = permit.action()
+    else {
+        return Ok(txn);
+    };
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mount = mounts.find(|mount| mount.accessor == *mount_accessor);
+    if let Some((mount, logins)) =
+        mount.and_then(|mount| Some((mount, LoginSupport::for_mount(mount)?)))
+    {
+        calls.unlock(context, mount.id, &logins.normalize_name(name), &mut txn);
+    }
+    Ok(txn)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tenure_core::{
+        mount::{self, LockoutChange, ManageMounts, MountChange},
+        state::Mounts,
+        token::{Plan, authorize, identify},
+        types::Ttl,
+    };
+
+    use super::*;
+    use crate::{auth::userpass, limits::LOGIN_FAILURES_MAX, testing::TestCluster};
+
+    fn cluster(seed: u64) -> TestCluster {
+        let mut cluster = TestCluster::new(seed);
+        for at in ["auth/one", "auth/two"] {
+            cluster.mount(at, &userpass::BACKEND);
+            for name in ["ann", "bob", "cid"] {
+                let user = json!({"password": "pw"});
+                cluster.write(&format!("{at}/users/{name}"), user).unwrap();
+            }
+        }
+        cluster
+    }
+
+    fn accessor(cluster: &TestCluster, at: usize) -> String {
+        cluster.rows::<Mounts>()[0].value[at].accessor.clone()
+    }
+
+    fn fail(cluster: &mut TestCluster, path: &str, times: u32) {
+        for _ in 0..times {
+            let result = cluster.log_in(path, json!({"password": "no"}));
+            assert_eq!(result.err().unwrap().reason, "WRONG_CREDENTIALS");
+        }
+    }
+
+    fn can_log_in(cluster: &mut TestCluster, path: &str) -> bool {
+        cluster.log_in(path, json!({"password": "pw"})).is_ok()
+    }
+
+    /// Returns the locked users from all pages, using pages of size `limit`.
+    fn locked(
+        cluster: &mut TestCluster,
+        accessor: Option<&str>,
+        limit: usize,
+    ) -> Vec<(String, String)> {
+        let (root, mut found, mut after) = (cluster.root.clone(), Vec::new(), String::new());
+        loop {
+            let page = cluster.commit(|context, _| {
+                let caller = identify(context, &root)?;
+                let permit = authorize(context, &caller, ManageLockedUsers::List)?;
+                let after = &after;
+                let response = locked_users(&permit, accessor, Page { after, limit })?;
+                let txn = Txn::default();
+                Ok::<_, RequestError>(Plan { txn, response })
+            });
+            let (users, next) = page.unwrap();
+            assert!(users.len() <= limit);
+            let users = users.into_iter();
+            found.extend(users.map(|user| (user.mount_accessor, user.name)));
+            if next.is_empty() {
+                found.sort();
+                return found;
+            }
+            after = next;
+        }
+    }
+
+    fn unlock(cluster: &mut TestCluster, accessor: &str, name: &str) {
+        let root = cluster.root.clone();
+        let done = cluster.execute(|context, _, calls| {
+            let caller = identify(context, &root)?;
+            let action = ManageLockedUsers::unlock(accessor, name)?;
+            let txn = unlock_user(&authorize(context, &caller, action)?, calls)?;
+            Ok(Plan { txn, response: () })
+        });
+        done.unwrap();
+    }
+
+    #[test]
+    fn locked_users_are_listed_and_unlocked() {
+        let mut world = cluster(1);
+        let (one, two) = (accessor(&world, 0), accessor(&world, 1));
+        assert!(locked(&mut world, None, 1).is_empty());
+        for path in ["one/login/Ann", "one/login/bob", "two/login/cid"] {
+            fail(&mut world, &format!("auth/{path}"), LOGIN_FAILURES_MAX);
+        }
+        // A nonexistent user is locked but not listed.
+        fail(&mut world, "auth/one/login/zed", LOGIN_FAILURES_MAX);
+        let user = |accessor: &String, name: &str| (accessor.clone(), name.to_owned());
+        let mut all = vec![user(&one, "ann"), user(&one, "bob"), user(&two, "cid")];
+        all.sort();
+        for limit in 1..5 {
+            assert_eq!(locked(&mut world, None, limit), all);
+        }
+        let in_second_mount = locked(&mut world, Some(&two), 1);
+        assert_eq!(in_second_mount, [user(&two, "cid")]);
+        assert!(locked(&mut world, Some("other"), 1).is_empty());
+
+        // Unlocking is case-insensitive, like login, and succeeds for unknown users and mounts.
+        for (accessor, name) in [
+            (&one, "ANN"),
+            (&one, "zed"),
+            (&two, "bob"),
+            (&"x".into(), "ann"),
+        ] {
+            unlock(&mut world, accessor, name);
+        }
+        assert!(can_log_in(&mut world, "auth/one/login/ann"));
+        assert!(!can_log_in(&mut world, "auth/one/login/bob"));
+        fail(&mut world, "auth/one/login/zed", 1);
+        // Unlocking also resets a count that is below the threshold.
+        fail(&mut world, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
+        unlock(&mut world, &two, "ann");
+        fail(&mut world, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
+        assert!(can_log_in(&mut world, "auth/two/login/ann"));
+    }
+
+    #[test]
+    fn lockout_follows_mount_tuning() {
+        let mut world = cluster(2);
+        let one = accessor(&world, 0);
+        let tune = |world: &mut TestCluster, change: LockoutChange| {
+            let (root, at) = (world.root.clone(), Path::parse("auth/one").unwrap());
+            let tuned = world.commit(|context, random| {
+                let caller = identify(context, &root)?;
+                let permit = authorize(context, &caller, ManageMounts::Tune(at.clone()))?;
+                let change = MountChange {
+                    user_lockout: Some(change),
+                    ..MountChange::default()
+                };
+                mount::tune(&permit, &at, change, random)
+            });
+            tuned.unwrap();
+        };
+        let minute = Ttl::from_seconds(60).ok();
+        let two = LockoutChange {
+            threshold: Some(std::num::NonZeroU32::new(2)),
+            duration: Some(minute),
+            ..LockoutChange::default()
+        };
+        tune(&mut world, two);
+        fail(&mut world, "auth/one/login/ann", 2);
+        fail(&mut world, "auth/two/login/ann", 2);
+        assert!(!can_log_in(&mut world, "auth/one/login/ann"));
+        assert!(can_log_in(&mut world, "auth/two/login/ann"));
+        let disabled = |disabled| LockoutChange {
+            disabled: Some(disabled),
+            ..LockoutChange::default()
+        };
+        tune(&mut world, disabled(true));
+        assert!(locked(&mut world, None, 9).is_empty());
+        fail(&mut world, "auth/one/login/ann", 9);
+        tune(&mut world, disabled(false));
+        assert_eq!(locked(&mut world, None, 9), [(one, "ann".to_owned())]);
+        world.advance_seconds(60);
+        assert!(locked(&mut world, None, 9).is_empty());
+        // The failure count outlasts the lock, so one more failure locks the name again.
+        fail(&mut world, "auth/one/login/ann", 1);
+        assert!(!can_log_in(&mut world, "auth/one/login/ann"));
+        world.advance_seconds(60);
+        assert!(can_log_in(&mut world, "auth/one/login/ann"));
+    }
+}

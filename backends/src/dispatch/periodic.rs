@@ -1,0 +1,74 @@
+//! Periodic backend tasks, which the active node runs on each mount without a caller.
+
+use tenure_core::{
+    random::Random,
+    request_error::RequestError,
+    state::{MountRecord, Txn},
+    token::Context,
+    types::MountId,
+};
+
+use super::route::Planned;
+use crate::framework::{
+    backend::{Backend, EndpointHandler, Reply},
+    external_call::ExternalCalls,
+    fields::Body,
+    request::{Page, Request, Scope},
+};
+
+/// Returns the mounts whose backend has a periodic task.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mounts = mounts.filter(|mount| periodic(mount).is_some());
+    Ok(mounts.map(|mount| mount.id).collect())
+}
+
+fn periodic(mount: &MountRecord) -> Option<EndpointHandler> {
+    Backend::for_mount(mount)?.periodic
+}
+
+/// Plans one page of a mount's periodic task. The reply holds the next page's token. Does nothing
+/// if the mount no longer exists.
+///
+/// # Errors
+/// Returns the backend's error, which must be ignored if `calls` has a pending external call.
+pub fn run_periodic(
+    context: Context<'_>,
+    mount: MountId,
+    page: Page<'_>,
+    random: &mut dyn Random,
+    calls: &ExternalCalls,
+) -> Result<Planned, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mount = mounts.find(|found| found.id == mount);
+    let (Some(mount), Some(run)) = (mount, mount.and_then(periodic)) else {
+        return Ok(Planned {
+            txn: Txn::default(),
+            reply: Reply::default(),
+        });
+    };
+    let body = Body::read(&[])?;
+    let mut request = Request {
+        scope: Scope {
+            context,
+            caller: None,
+            mount,
+            captures: &[],
+        },
+        page,
+        txn: Txn::default(),
+        random,
+        body: &body,
+        calls,
+    };
+    let reply = run(&mut request)?;
+    Ok(Planned {
+        txn: request.txn,
+        reply,
+    })
+}

@@ -1,0 +1,101 @@
+//! Plans password rotations in external systems: finds the passwords that are due, and records the
+//! outcome of each attempt. The active node makes the external calls.
+
+use tenure_core::{
+    random::Random,
+    request_error::RequestError,
+    state::{BackendKey, MountRecord, Txn},
+    token::Context,
+    types::{MountId, UnixMillis},
+};
+
+use super::credentials::{hooks, with_hooks};
+use crate::framework::{
+    database::DatabaseServer,
+    follow_up::{PasswordOwner, Rotation, RotationOutcome},
+    hooks::{DuePasswords, RotationHooks, ScanPage},
+    request::Scope,
+};
+
+/// Returns the mounts that may have passwords to rotate.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let rotates = |mount: &MountRecord| hooks(mount).is_some_and(|hooks| hooks.rotate.is_some());
+    let open = mounts.filter(|mount| rotates(mount) && !mount.closing);
+    Ok(open.map(|mount| mount.id).collect())
+}
+
+/// Returns the connections in one page of a mount's records, and the cursor for the next page, if
+/// any.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn connections(
+    context: Context<'_>,
+    mount: MountId,
+    after: Option<BackendKey>,
+) -> Result<ScanPage<DatabaseServer>, RequestError> {
+    with_rotation_hooks(context, mount, |hooks, scope| {
+        (hooks.connections)(scope, after)
+    })
+}
+
+/// Returns the due passwords in one page of a mount's records, and the cursor for the next page, if
+/// any.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn due_passwords(
+    context: Context<'_>,
+    mount: MountId,
+    after: Option<BackendKey>,
+) -> Result<ScanPage<DuePasswords>, RequestError> {
+    with_rotation_hooks(context, mount, |hooks, scope| (hooks.due)(scope, after))
+}
+
+/// Starts a password's rotation, if it is still due.
+///
+/// # Errors
+/// Fails if the state cannot be read or a record cannot be encrypted.
+pub fn begin_rotation(
+    context: Context<'_>,
+    owner: &PasswordOwner,
+    random: &mut dyn Random,
+) -> Result<Option<(Txn, Rotation)>, RequestError> {
+    with_rotation_hooks(context, owner.mount, |hooks, scope| {
+        (hooks.begin)(scope, owner, random)
+    })
+}
+
+/// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
+/// is stale; a later attempt then resolves any pending rotation.
+///
+/// # Errors
+/// Fails if the state cannot be read or a record cannot be encrypted.
+pub fn finish_rotation(
+    context: Context<'_>,
+    (owner, started_at): (&PasswordOwner, UnixMillis),
+    outcome: RotationOutcome,
+    random: &mut dyn Random,
+) -> Result<Option<Txn>, RequestError> {
+    with_rotation_hooks(context, owner.mount, |hooks, scope| {
+        (hooks.finish)(scope, (owner, started_at), outcome, random)
+    })
+}
+
+/// Runs `f` with a mount's rotation hooks. Returns an empty result if the mount no longer exists or
+/// rotates no passwords.
+fn with_rotation_hooks<T: Default>(
+    context: Context<'_>,
+    mount: MountId,
+    f: impl FnOnce(&RotationHooks, &Scope<'_>) -> Result<T, RequestError>,
+) -> Result<T, RequestError> {
+    let result = with_hooks(context, mount, |hooks, scope| {
+        hooks.rotate.as_ref().map(|hooks| f(hooks, scope))
+    })?;
+    result.flatten().unwrap_or_else(|| Ok(T::default()))
+}

@@ -1,0 +1,355 @@
+//! Routes a request to its endpoint, and runs the endpoint. The pipeline checks policies between
+//! these two steps; nothing here authorizes a request.
+
+use tenure_core::{
+    mount::{MountError, UseSecrets, route},
+    policy::{Parameters, RequestParameters},
+    random::Random,
+    request_error::RequestError,
+    state::{LoginRecord, MountRecord, Txn},
+    token::{CallerToken, Context, ErrorKind, Permit, TokenError, TokenParams, may_be_allowed},
+    types::Path,
+};
+
+use crate::framework::{
+    backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
+    external_call::ExternalCalls,
+    fields::{self, Body},
+    pattern::Capture,
+    request::{Page, Request, Scope},
+    unsupported,
+};
+
+/// A request to a path under a mount.
+pub struct Target<'a> {
+    action: UseSecrets,
+    verb: Verb,
+    data: &'a [u8],
+    /// The resolved endpoint. A routing error is revealed only to an authorized caller.
+    resolved: Result<ResolvedEndpoint<'a>, RequestError>,
+}
+
+struct ResolvedEndpoint<'a> {
+    mount: MountRecord,
+    endpoint: &'static Endpoint,
+    captures: Vec<Capture<'a>>,
+}
+
+/// A request's writes, and the response to send once they are committed.
+pub struct Planned {
+    /// The writes, which may be empty.
+    pub txn: Txn,
+    /// The response.
+    pub reply: Reply,
+}
+
+/// The permit was issued for a different request.
+const NOT_PERMITTED: RequestError = RequestError::new(
+    ErrorKind::PermissionDenied,
+    "PERMISSION_DENIED",
+    "permission denied: a different request was authorized",
+);
+
+impl<'a> Target<'a> {
+    /// Resolves a path, and determines whether a write needs the `create` or `update` capability.
+    /// `data` is a JSON object, or empty.
+    ///
+    /// # Errors
+    /// Fails if the path is invalid or the state cannot be read.
+    pub fn find(
+        context: Context<'_>,
+        caller: &CallerToken,
+        path: &'a str,
+        verb: Verb,
+        data: &'a [u8],
+    ) -> Result<Self, RequestError> {
+        let mut target = Self::parse(path, verb, data)?;
+        // Skip routing for an unauthorized caller, so that timing does not reveal what is mounted.
+        if !may_be_allowed(context, caller, target.repeated_actions())? {
+            return Ok(target);
+        }
+        target.resolve(context, path);
+        if verb == Verb::Write
+            && let Ok(resolved) = &target.resolved
+            && let Some(exists) = resolved.endpoint.exists
+        {
+            // If the check fails, the handler reports the error later.
+            let exists = exists(&resolved.scope(context, Some(caller))).unwrap_or(true);
+            target.action.operation = verb.operation(exists);
+        }
+        Ok(target)
+    }
+
+    /// Resolves a path that needs no token, such as a login. Returns `None` if it needs one.
+    pub fn find_unauthenticated(
+        context: Context<'_>,
+        path: &'a str,
+        verb: Verb,
+        data: &'a [u8],
+    ) -> Option<Self> {
+        let target = Self::route(context, path, verb, data).ok()?;
+        target.is_unauthenticated().then_some(target)
+    }
+
+    fn route(
+        context: Context<'_>,
+        path: &'a str,
+        verb: Verb,
+        data: &'a [u8],
+    ) -> Result<Self, RequestError> {
+        let mut target = Self::parse(path, verb, data)?;
+        target.resolve(context, path);
+        Ok(target)
+    }
+
+    /// Parses the path without resolving it.
+    fn parse(path: &'a str, verb: Verb, data: &'a [u8]) -> Result<Self, RequestError> {
+        let path = Path::parse_logical(without_slash(path, verb));
+        Ok(Self {
+            action: UseSecrets {
+                operation: verb.operation(true),
+                root_protected: false,
+                path: path.map_err(|error| RequestError::argument("path", error))?,
+            },
+            verb,
+            data,
+            resolved: Err(NOT_PERMITTED),
+        })
+    }
+
+    /// Resolves the path to a mount and endpoint.
+    fn resolve(&mut self, context: Context<'_>, path: &'a str) {
+        let text = without_slash(path, self.verb);
+        self.resolved = ResolvedEndpoint::resolve(context, text, &self.action.path, self.verb);
+        let is_sudo = |resolved: &ResolvedEndpoint<'_>| {
+            resolved.endpoint.caller == backend::EndpointAuth::Sudo
+        };
+        self.action.root_protected = self.resolved.as_ref().is_ok_and(is_sudo);
+    }
+
+    fn is_unauthenticated(&self) -> bool {
+        let resolved = self.resolved.as_ref();
+        resolved.is_ok_and(|resolved| {
+            resolved.endpoint.caller == backend::EndpointAuth::Unauthenticated
+        })
+    }
+
+    /// Returns whether a standby can serve a write to this path.
+    pub fn runs_on_standby(context: Context<'_>, path: &str) -> bool {
+        let target = Target::route(context, path, Verb::Write, &[]);
+        target.is_ok_and(|target| {
+            target
+                .resolved
+                .is_ok_and(|resolved| resolved.endpoint.runs_on_standby)
+        })
+    }
+
+    /// Returns the mount that serves the path, if any.
+    pub fn mount(&self) -> Option<&MountRecord> {
+        self.resolved.as_ref().ok().map(|resolved| &resolved.mount)
+    }
+
+    /// Returns the target of a permit. A write keeps the operation, create or update, that the
+    /// permit was issued for.
+    ///
+    /// # Errors
+    /// Fails if the permit is for a different request.
+    pub fn permitted(
+        permit: &Permit<'_, UseSecrets>,
+        path: &'a str,
+        verb: Verb,
+        data: &'a [u8],
+    ) -> Result<Self, RequestError> {
+        let mut target = Self::route(permit.context(), path, verb, data)?;
+        match target.repeated_actions().contains(permit.action()) {
+            true => target.action = permit.action().clone(),
+            false => return Err(NOT_PERMITTED),
+        }
+        Ok(target)
+    }
+
+    /// Returns the action that policies must allow.
+    pub fn action(&self) -> UseSecrets {
+        self.action.clone()
+    }
+
+    /// Returns the actions to check for a retried request; one must be allowed. The first attempt
+    /// may have created the resource that now exists.
+    pub fn repeated_actions(&self) -> Vec<UseSecrets> {
+        let operations = match self.verb {
+            Verb::Write => vec![self.verb.operation(false), self.verb.operation(true)],
+            _ => vec![self.action.operation],
+        };
+        let action = |operation| UseSecrets {
+            operation,
+            ..self.action()
+        };
+        operations.into_iter().map(action).collect()
+    }
+
+    /// Plans an authorized request. Pure except for randomness, and safe to call again.
+    ///
+    /// # Errors
+    /// Returns the error for the caller, which must be ignored if `calls` has a pending external
+    /// call.
+    pub fn run(
+        &self,
+        permit: &Permit<'_, UseSecrets>,
+        page: Page<'_>,
+        random: &mut dyn Random,
+        calls: &ExternalCalls,
+    ) -> Result<Planned, RequestError> {
+        if *permit.action() != self.action {
+            return Err(NOT_PERMITTED);
+        }
+        let caller = Some(permit.caller());
+        self.plan(permit.context(), caller, page, random, calls)
+    }
+
+    /// Plans a request that needs no token.
+    ///
+    /// # Errors
+    /// See [`Self::run`]. Also fails if the endpoint requires a token.
+    pub fn run_unauthenticated(
+        &self,
+        context: Context<'_>,
+        random: &mut dyn Random,
+        calls: &ExternalCalls,
+    ) -> Result<Planned, RequestError> {
+        match self.is_unauthenticated() {
+            true => {
+                let planned = self.plan(context, None, Page::default(), random, calls);
+                planned.map_err(|error| self.login_error(error))
+            }
+            false => Err(TokenError::InvalidToken.into()),
+        }
+    }
+
+    /// Replaces an invalid credentials error with the auth method's uniform login error.
+    pub fn login_error(&self, error: impl Into<RequestError>) -> RequestError {
+        let (error, logins) = (error.into(), self.mount().and_then(LoginSupport::for_mount));
+        match logins {
+            Some(logins) if error.reason == TokenError::WrongCredentials.reason() => {
+                logins.refusal.clone()
+            }
+            _ => error,
+        }
+    }
+
+    fn plan(
+        &self,
+        context: Context<'_>,
+        caller: Option<&CallerToken>,
+        page: Page<'_>,
+        random: &mut dyn Random,
+        calls: &ExternalCalls,
+    ) -> Result<Planned, RequestError> {
+        let body = Body::read(self.data)?;
+        let resolved = self.resolved.as_ref().map_err(RequestError::clone)?;
+        let sent = body.fields().iter().map(|(name, value)| (&**name, *value));
+        let ignored = resolved.endpoint.ignored_fields(sent)?;
+        body.check(resolved.endpoint.fields)?;
+        let mut request = Request {
+            scope: resolved.scope(context, caller),
+            page,
+            txn: Txn::default(),
+            random,
+            body: &body,
+            calls,
+        };
+        let mut reply = (resolved.endpoint.run)(&mut request)?;
+        reply
+            .warnings
+            .extend(unsupported::warning("fields", &ignored));
+        Ok(Planned {
+            txn: request.txn,
+            reply,
+        })
+    }
+}
+
+/// Strips the optional trailing slash from a list path.
+fn without_slash(path: &str, verb: Verb) -> &str {
+    match path.strip_suffix('/') {
+        Some(prefix) if verb.is_list() => prefix,
+        _ => path,
+    }
+}
+
+/// Revalidates a login when its token is renewed, and returns the token's current settings. Returns
+/// `None` if the auth method no longer exists.
+///
+/// # Errors
+/// Fails if the auth method no longer accepts the user. The error must be ignored if `calls` has a
+/// pending external call.
+pub fn renew_login(
+    context: Context<'_>,
+    login: &LoginRecord,
+    random: &mut dyn Random,
+    calls: &ExternalCalls,
+) -> Result<Option<TokenParams>, RequestError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mount = mounts.find(|mount| mount.id == login.mount);
+    let (Some(mount), Some(logins)) = (mount, mount.and_then(LoginSupport::for_mount)) else {
+        return Ok(None);
+    };
+    let body = Body::read(&[])?;
+    let mut request = Request {
+        scope: Scope {
+            context,
+            caller: None,
+            mount,
+            captures: &[],
+        },
+        page: Page::default(),
+        txn: Txn::default(),
+        random,
+        body: &body,
+        calls,
+    };
+    let renewed = (logins.renew)(&mut request, login.renewal.expose())?;
+    Ok(Some(renewed.token_params))
+}
+
+/// Provides the parameters that policy constraints check, as the endpoint interprets them.
+impl RequestParameters for Target<'_> {
+    fn parameters(&self) -> Parameters<'_> {
+        let declared = self
+            .resolved
+            .as_ref()
+            .map(|resolved| resolved.endpoint.fields);
+        fields::parameters(self.data, declared.unwrap_or_default())
+    }
+}
+
+impl<'a> ResolvedEndpoint<'a> {
+    /// Follows a path, which is also given as text.
+    fn resolve(
+        context: Context<'_>,
+        text: &'a str,
+        path: &Path,
+        verb: Verb,
+    ) -> Result<Self, RequestError> {
+        let route = route(context, path)?;
+        let mount_depth = path.segments().count().saturating_sub(route.subpath.len());
+        let segments: Vec<_> = text.split('/').skip(mount_depth).collect();
+        // A newer node may have mounted it.
+        let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
+        let (endpoint, captures) = backend.endpoint(verb, &segments)?;
+        Ok(Self {
+            mount: route.mount,
+            endpoint,
+            captures,
+        })
+    }
+
+    fn scope<'s>(&'s self, context: Context<'s>, caller: Option<&'s CallerToken>) -> Scope<'s> {
+        Scope {
+            context,
+            caller,
+            mount: &self.mount,
+            captures: &self.captures,
+        }
+    }
+}

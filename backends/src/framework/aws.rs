@@ -1,0 +1,204 @@
+//! Describes calls to AWS IAM and STS. The server resolves credentials, signs the request and
+//! parses the response.
+
+pub use tenure_aws_types::{AwsEndpoint, AwsKeys, AwsValues};
+use tenure_core::types::Secret;
+
+/// A call to AWS. Does not implement `Debug` because it holds secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AwsCall {
+    /// The credentials and endpoints to use.
+    pub account: AwsAccount,
+    /// The operation to perform.
+    pub operation: AwsOperation,
+}
+
+/// An operation on AWS.
+#[derive(Clone, PartialEq, Eq)]
+pub enum AwsOperation {
+    /// An API action.
+    Action(AwsAction),
+    /// Waits until AWS accepts the account's newly created access key, which takes a few seconds to
+    /// propagate.
+    NewKeys,
+    /// Sends a client's signed `GetCallerIdentity` request to STS to identify the signer.
+    Identity(SignedRequest),
+}
+
+/// The credentials that sign calls, and the endpoints that receive them.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AwsAccount {
+    /// The access key. If `None`, the node uses the default AWS credential chain.
+    pub keys: Option<AwsKeys>,
+    /// The IAM endpoint.
+    pub iam: AwsEndpoint,
+    /// The STS endpoint.
+    pub sts: AwsEndpoint,
+    /// Maximum number of retries after a transient failure, such as throttling.
+    pub retries_max: u32,
+}
+
+/// An AWS service that uses the query protocol, with XML responses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AwsService {
+    /// IAM: users, roles and policies.
+    Iam,
+    /// STS: temporary credentials and caller identity.
+    Sts,
+}
+
+/// An API action and its parameters.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AwsAction {
+    /// The service that offers the action.
+    pub service: AwsService,
+    /// The action's name, such as `CreateUser`.
+    pub name: &'static str,
+    /// The action's parameters.
+    pub parameters: Vec<(String, String)>,
+    /// A random parameter that changes each time the request is planned.
+    pub random_parameter: RandomParameter,
+}
+
+/// A randomly generated parameter. Equality ignores it, so that planning a request again does not
+/// repeat a completed action.
+#[derive(Clone, Debug, Default)]
+pub struct RandomParameter(pub Option<(&'static str, String)>);
+
+impl PartialEq for RandomParameter {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for RandomParameter {}
+
+impl AwsAction {
+    /// Creates an IAM action.
+    pub const fn iam(name: &'static str) -> Self {
+        Self {
+            service: AwsService::Iam,
+            name,
+            parameters: Vec::new(),
+            random_parameter: RandomParameter(None),
+        }
+    }
+
+    /// Creates an STS action.
+    pub const fn sts(name: &'static str) -> Self {
+        Self {
+            service: AwsService::Sts,
+            name,
+            parameters: Vec::new(),
+            random_parameter: RandomParameter(None),
+        }
+    }
+
+    /// Sets the randomly generated parameter.
+    pub fn with_random(mut self, name: &'static str, value: String) -> Self {
+        self.random_parameter = RandomParameter(Some((name, value)));
+        self
+    }
+
+    /// Adds a parameter, unless its value is empty.
+    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        let value = value.into();
+        if !value.is_empty() {
+            self.parameters.push((name.to_owned(), value));
+        }
+        self
+    }
+
+    /// Adds a list of named items, such as `PolicyArns.member.1.arn`.
+    pub fn with_all(mut self, list: &str, item: &str, values: &[String]) -> Self {
+        for (index, value) in values.iter().enumerate() {
+            let name = format!("{list}.member.{}.{item}", index + 1);
+            self.parameters.push((name, value.clone()));
+        }
+        self
+    }
+
+    /// Adds tags.
+    pub fn with_tags<'t>(self, tags: impl Iterator<Item = (&'t String, &'t String)>) -> Self {
+        let (names, values): (Vec<_>, Vec<_>) = tags
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .unzip();
+        (self.with_all("Tags", "Key", &names)).with_all("Tags", "Value", &values)
+    }
+}
+
+/// A request to the path `/` that a client signed to prove its identity. STS reports who signed it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SignedRequest {
+    /// The headers, including the signed `Host`.
+    pub headers: Vec<(String, Secret<String>)>,
+    /// The request body.
+    pub body: String,
+}
+
+/// The result of an AWS call. Does not implement `Debug` because it may hold secrets.
+#[derive(Clone)]
+pub enum AwsOutcome {
+    /// The call succeeded.
+    Done(AwsValues),
+    /// AWS rejected the call.
+    Refused {
+        /// The AWS error code.
+        code: String,
+        /// The AWS error message.
+        message: String,
+    },
+    /// No response arrived, for the given reason. The call may still have taken effect.
+    Unreachable(String),
+}
+
+/// The actions that create a credential. All must succeed, in order.
+pub struct AwsCredentialSteps {
+    /// The credentials and endpoints to use.
+    pub account: AwsAccount,
+    /// The actions. The response to the last one contains the credential.
+    pub actions: Vec<AwsAction>,
+    /// Formats the credential as a JSON object.
+    pub to_json: fn(&AwsValues) -> Option<String>,
+}
+
+/// An IAM user to delete, together with everything attached to it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AwsUserRevocation {
+    /// The credentials and endpoints to use.
+    pub account: AwsAccount,
+    /// The user's name.
+    pub name: String,
+    /// ID of the account in which the user was created. "Not found" from another account proves
+    /// nothing.
+    pub account_id: String,
+    /// Whether "not found" means that the user is deleted. A new user may not have propagated yet,
+    /// and the request that creates it may still be in flight.
+    pub missing_means_deleted: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_are_numbered() {
+        let tags = [("a".to_owned(), "1".to_owned())];
+        let action = AwsAction::sts("AssumeRole")
+            .with("Policy", "")
+            .with_all("PolicyArns", "arn", &["x".to_owned(), "y".to_owned()])
+            .with_tags(tags.iter().map(|(name, value)| (name, value)));
+        let names: Vec<_> = action
+            .parameters
+            .iter()
+            .map(|(name, _)| name.as_str())
+            .collect();
+        let expected = [
+            "PolicyArns.member.1.arn",
+            "PolicyArns.member.2.arn",
+            "Tags.member.1.Key",
+            "Tags.member.1.Value",
+        ];
+        assert_eq!(names, expected);
+    }
+}

@@ -1,0 +1,274 @@
+//! The backend interface: a name and a table of endpoints. Routing, policy checks, field
+//! validation, audit visibility, help, reference docs and the gRPC and HTTP APIs are all derived
+//! from the table.
+
+pub use tenure_core::mount::MountKind;
+use tenure_core::{
+    lease::LeaseInfo, policy::Operation, request_error::RequestError, token::TokenParams,
+    types::Ttl,
+};
+use zeroize::Zeroizing;
+
+use super::{
+    fields::{Field, FieldKind},
+    hooks::CredentialHooks,
+    pattern::{Capture, match_pattern},
+    refusals::UNSUPPORTED,
+    request::{Request, Scope},
+    unsupported::{SNAPSHOT_PARAMETERS, Unsupported, review},
+};
+
+/// Handles a request to an endpoint.
+pub type EndpointHandler = fn(&mut Request<'_>) -> Result<Reply, RequestError>;
+/// Returns whether the resource at the request's path exists.
+pub type Exists = fn(&Scope<'_>) -> Result<bool, RequestError>;
+/// Revalidates a login from its stored [`Login::renewal`] data.
+pub type Renew = fn(&mut Request<'_>, &[u8]) -> Result<Login, RequestError>;
+
+/// A secrets engine or an auth method.
+pub struct Backend {
+    /// The mount type, such as `kv`.
+    pub name: &'static str,
+    /// Whether this is a secrets engine or an auth method.
+    pub kind: MountKind,
+    /// The value of the mount option `version` that selects this backend, if its type has several
+    /// versions.
+    pub version: Option<u32>,
+    /// Whether the backend is always mounted at a fixed path and cannot be mounted elsewhere.
+    pub built_in: bool,
+    /// A description in one or two sentences.
+    pub help: &'static str,
+    /// The endpoints. The most specific pattern wins, even if it does not support the operation.
+    pub endpoints: &'static [Endpoint],
+    /// The error for a path that matches no endpoint.
+    pub no_such_path: RequestError,
+    /// Login behaviour. Set only for auth methods.
+    pub logins: Option<LoginSupport>,
+    /// A task that the active node runs on each mount about once a minute, without a caller. It is
+    /// paginated like a list.
+    pub periodic: Option<EndpointHandler>,
+    /// Renews, revokes and rotates credentials. Set only for engines that create them in an
+    /// external system.
+    pub credentials: Option<CredentialHooks>,
+}
+
+impl Backend {
+    /// Returns the endpoint for a path relative to the mount, and the captured variables.
+    pub(crate) fn endpoint<'p>(
+        &'static self,
+        verb: Verb,
+        relative_path: &[&'p str],
+    ) -> Result<(&'static Endpoint, Vec<Capture<'p>>), RequestError> {
+        let (path, captures) = self
+            .pattern(relative_path)
+            .ok_or_else(|| self.no_such_path.clone())?;
+        for capture in &captures {
+            capture.check()?;
+        }
+        let is_complete = captures.iter().all(|capture| !capture.segments.is_empty());
+        let mut endpoints = self
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.path == path);
+        let found = endpoints.find(|endpoint| endpoint.verb == verb);
+        let found = found.filter(|_| is_complete || verb.is_list());
+        Ok((found.ok_or(UNSUPPORTED)?, captures))
+    }
+
+    /// Returns the best matching pattern. Segments are compared in order, and a literal beats a
+    /// variable.
+    pub(crate) fn pattern<'p>(
+        &self,
+        relative_path: &[&'p str],
+    ) -> Option<(&'static str, Vec<Capture<'p>>)> {
+        let matching = self.endpoints.iter().filter_map(|endpoint| {
+            let (rank, captures) = match_pattern(endpoint.path, relative_path)?;
+            Some((rank, endpoint.path, captures))
+        });
+        let best = matching.max_by(|(one, ..), (other, ..)| one.cmp(other));
+        best.map(|(_, path, captures)| (path, captures))
+    }
+}
+
+/// The login behaviour of an auth method.
+pub struct LoginSupport {
+    /// Whether user names are case-insensitive. If so, they are normalized to lower case.
+    pub case_insensitive: bool,
+    /// Revalidates a login when its token is renewed. The user may have been deleted or given other
+    /// policies.
+    pub renew: Renew,
+    /// The error for invalid credentials, regardless of the cause.
+    pub refusal: RequestError,
+}
+
+impl LoginSupport {
+    /// Returns the canonical form of a user name.
+    pub fn normalize_name(&self, name: &str) -> String {
+        match self.case_insensitive {
+            true => name.to_lowercase(),
+            false => name.to_owned(),
+        }
+    }
+}
+
+/// One operation on one path pattern, relative to the mount.
+pub struct Endpoint {
+    /// The pattern, such as `creds/{role}`. `{x}` matches one segment. A final `{x...}` matches one
+    /// or more, or zero or more in a list request.
+    pub path: &'static str,
+    /// The operation.
+    pub verb: Verb,
+    /// The authentication that the endpoint requires.
+    pub caller: EndpointAuth,
+    /// The fields that it implements. Unknown fields are ignored with a warning that names them.
+    pub fields: &'static [Field],
+    /// The fields that Vault or OpenBao accept here and that it does not implement.
+    pub unsupported: &'static [Unsupported],
+    /// Checks whether the resource exists, to distinguish the `update` capability from `create`. If
+    /// `None`, a write is an action and requires `update`.
+    pub exists: Option<Exists>,
+    /// Whether a standby can serve this write, because it computes a result and rarely changes
+    /// state. If it does change state, it is forwarded to the active node.
+    pub runs_on_standby: bool,
+    /// The handler. It is pure except for randomness, and may run again on a newer state. Its only
+    /// outputs are the request's transaction and the reply.
+    pub run: EndpointHandler,
+    /// One line of help.
+    pub help: &'static str,
+}
+
+impl Endpoint {
+    /// Creates an endpoint that requires a token and has no fields. Override the defaults with
+    /// struct update syntax.
+    pub const fn new(
+        verb: Verb,
+        path: &'static str,
+        run: EndpointHandler,
+        help: &'static str,
+    ) -> Self {
+        Self {
+            path,
+            verb,
+            caller: EndpointAuth::Token,
+            fields: &[],
+            unsupported: &[],
+            exists: None,
+            runs_on_standby: false,
+            run,
+            help,
+        }
+    }
+
+    /// Returns the names of the request fields, given as name and JSON text, that the endpoint ignores.
+    ///
+    /// # Errors
+    /// As for [`review`].
+    pub fn ignored_fields<'a>(
+        &self,
+        fields: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Vec<&'a str>, RequestError> {
+        let is_declared = |name: &str| {
+            let mut declared = self.fields.iter();
+            declared.any(|field| field.kind == FieldKind::Others || field.name == name)
+        };
+        let unused: Vec<_> = fields
+            .into_iter()
+            .filter(|(name, _)| !is_declared(name))
+            .collect();
+        if self.verb == Verb::Read {
+            review(&[SNAPSHOT_PARAMETERS], unused.iter().copied())?;
+        }
+        review(self.unsupported, unused)
+    }
+}
+
+/// An operation on a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verb {
+    /// Reads a resource.
+    Read,
+    /// Creates or replaces a resource, or performs an action.
+    Write,
+    /// Merges data into a resource.
+    Patch,
+    /// Lists the names directly under a path.
+    List,
+    /// Lists all paths under a path, recursively.
+    Scan,
+    /// Deletes a resource.
+    Delete,
+}
+
+impl Verb {
+    /// Returns whether this is a list or a scan.
+    pub fn is_list(self) -> bool {
+        matches!(self, Self::List | Self::Scan)
+    }
+
+    /// Returns the policy operation. For a write, `exists` selects update rather than create.
+    pub fn operation(self, exists: bool) -> Operation {
+        match self {
+            Self::Read => Operation::Read,
+            Self::Write if exists => Operation::Update,
+            Self::Write => Operation::Create,
+            Self::Patch => Operation::Patch,
+            Self::List => Operation::List,
+            Self::Scan => Operation::Scan,
+            Self::Delete => Operation::Delete,
+        }
+    }
+}
+
+/// The authentication that an endpoint requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndpointAuth {
+    /// A token whose policies allow the operation.
+    Token,
+    /// A token that also has `sudo` on the path.
+    Sudo,
+    /// No token. Intended for logins; any other use needs a good reason.
+    Unauthenticated,
+}
+
+/// An endpoint's response. Does not implement `Debug` because it may hold secrets.
+#[derive(Default)]
+pub struct Reply {
+    /// A JSON object, or empty if the response has no data.
+    pub data: Zeroizing<Vec<u8>>,
+    /// Whether the requested resource is deleted. If so, `data` holds its remaining metadata.
+    pub deleted: bool,
+    /// A hint for when to read the secret again.
+    pub lease_duration: Option<Ttl>,
+    /// The names in a list response.
+    pub keys: Vec<String>,
+    /// The token of the next page. Empty on the last page.
+    pub next_page: String,
+    /// Warnings for the caller.
+    pub warnings: Vec<String>,
+    /// The lease on the returned secret.
+    pub lease: Option<LeaseInfo>,
+    /// The HTTP status of a partially failed write. `data` describes the failures.
+    pub partial_status: Option<u16>,
+    /// The authenticated user, for whom a token is created in the same transaction.
+    pub login: Option<Login>,
+}
+
+impl Reply {
+    /// Creates a reply with the given JSON data.
+    pub fn json(text: String) -> Self {
+        Self {
+            data: Zeroizing::new(text.into_bytes()),
+            ..Self::default()
+        }
+    }
+}
+
+/// A successful login.
+pub struct Login {
+    /// The user's name in this auth method, which identifies the entity.
+    pub alias: String,
+    /// The settings of the token to create.
+    pub token_params: TokenParams,
+    /// Backend-specific data for `renew`, stored with the token.
+    pub renewal: Vec<u8>,
+}

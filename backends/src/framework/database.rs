@@ -1,0 +1,137 @@
+//! Describes calls to database servers. Statements are user-supplied templates with placeholders
+//! for the name, password and expiry time, which the driver fills in when it executes the call.
+
+use tenure_core::{
+    request_error::RequestError,
+    state::ConnectionKey,
+    types::{Secret, Ttl},
+};
+
+use super::refusals::{external_rejection, external_unreachable};
+
+/// The `plugin_name` of PostgreSQL connections.
+pub const POSTGRESQL_PLUGIN: &str = "postgresql-database-plugin";
+
+/// A call to a database server. Does not implement `Debug` because it holds secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub struct DatabaseCall {
+    /// The server and its login credentials.
+    pub server: DatabaseServer,
+    /// The operation to perform.
+    pub work: DatabaseOperation,
+}
+
+/// The connection settings of a database server.
+#[derive(Clone, PartialEq, Eq)]
+pub struct DatabaseServer {
+    /// The connection's `plugin_name`, which selects the driver.
+    pub plugin: &'static str,
+    /// Identifies the connection pool.
+    pub connection: ConnectionKey,
+    /// The connection URL, with placeholders for the user name and password.
+    pub url: String,
+    /// The name to log in with.
+    pub username: String,
+    /// The password to log in with.
+    pub password: Secret<String>,
+    /// The password to try if the first is rejected. It is set during a rotation, and may already
+    /// be in effect.
+    pub next_password: Option<Secret<String>>,
+    /// PEM-encoded CA certificates. If empty, the system trust store is used.
+    pub ca_certificates: String,
+    /// The PEM-encoded client certificate and key, or empty.
+    pub certificate: Secret<String>,
+    /// Maximum number of open connections.
+    pub connections_max: u32,
+}
+
+/// An operation on a database server.
+#[derive(Clone, PartialEq, Eq)]
+pub enum DatabaseOperation {
+    /// Only checks that the login succeeds.
+    LogIn,
+    /// Like `LogIn`, for a connection that is not in use yet. The session is not pooled.
+    TestConnection,
+    /// Like `TestConnection`, and also checks that the user can revoke the users that the
+    /// connection has created.
+    CheckAdmin,
+    /// Executes statements in one transaction.
+    Run(Statements),
+}
+
+impl DatabaseOperation {
+    /// Returns the statements to execute, or `None` if the operation only logs in.
+    pub fn statements(&self) -> Option<&Statements> {
+        match self {
+            Self::Run(statements) => Some(statements),
+            Self::LogIn | Self::TestConnection | Self::CheckAdmin => None,
+        }
+    }
+}
+
+/// SQL statements for one user.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Statements {
+    /// The statements, with placeholders.
+    pub texts: Vec<String>,
+    /// The user's name.
+    pub name: String,
+    /// The password to set.
+    pub password: Option<Secret<String>>,
+    /// Whether to send the password in plaintext instead of as a hash.
+    pub is_plain: bool,
+    /// How long from now the user may log in.
+    pub ttl: Option<Ttl>,
+}
+
+/// A database user to revoke.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DatabaseUserRevocation {
+    /// The user's name.
+    pub name: String,
+    /// Its revocation statements, with placeholders. Without any, its objects are reassigned and it is dropped.
+    pub texts: Vec<String>,
+    /// The path that issued it. The objects of users from the same path are reassigned to the same owner.
+    pub source: String,
+    /// Whether an earlier attempt to revoke it failed.
+    pub is_retry: bool,
+}
+
+impl DatabaseCall {
+    /// Returns whether this call makes `other` unnecessary. A call that granted a longer TTL covers
+    /// one with a shorter TTL.
+    pub fn covers(&self, other: &Self) -> bool {
+        match (&self.work, &other.work) {
+            (DatabaseOperation::Run(done), DatabaseOperation::Run(wanted)) => {
+                let is_same = |one: &Statements, other: &Statements| {
+                    (&one.texts, &one.name, &one.password, one.is_plain)
+                        == (&other.texts, &other.name, &other.password, other.is_plain)
+                };
+                self.server == other.server && is_same(done, wanted) && done.ttl >= wanted.ttl
+            }
+            _ => self == other,
+        }
+    }
+}
+
+/// The result of a database call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DatabaseOutcome {
+    /// The call succeeded.
+    Done,
+    /// The server rejected the call for the given reason. Nothing changed.
+    Refused(String),
+    /// The server was unreachable or the connection failed, for the given reason.
+    Unreachable(String),
+}
+
+impl DatabaseOutcome {
+    /// Converts a failure into the error for the caller.
+    pub(crate) fn check(&self) -> Result<(), RequestError> {
+        match self {
+            Self::Done => Ok(()),
+            Self::Refused(problem) => Err(external_rejection(problem)),
+            Self::Unreachable(problem) => Err(external_unreachable(problem)),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Work in an external system that runs after a request's transaction commits. The response waits
+//! for it.
+
+use tenure_core::{
+    barrier::NameChain,
+    dedupe::PendingRequest,
+    lease::credential::RevocationTarget,
+    state::ConnectionKey,
+    types::{MountId, UnixMillis},
+};
+
+use super::{
+    aws::AwsCredentialSteps,
+    database::{DatabaseCall, DatabaseServer},
+};
+
+/// Work that follows a commit. Does not implement `Debug` because it may hold secrets.
+pub enum FollowUp {
+    /// Creates a credential.
+    Issue(Box<PendingCredential>),
+    /// Waits for the revocation of the credentials whose leases the transaction revoked.
+    Revoke(AwaitedRevocation),
+    /// Rotates a password.
+    Rotate(Box<Rotation>),
+    /// Closes a connection's sessions. They are reopened on demand.
+    Reset(ConnectionKey),
+    /// Runs the mount's periodic task now instead of within the next minute.
+    Periodic(MountId),
+}
+
+/// A credential to create.
+pub struct PendingCredential {
+    /// The key of its lease.
+    pub lease: NameChain,
+    /// When the lease was created.
+    pub started_at: UnixMillis,
+    /// The external call that creates the credential.
+    pub create: CreateCredential,
+    /// Identifies the idempotency record for the response, if the request has a request ID.
+    pub request: Option<PendingRequest>,
+}
+
+/// The external call that creates a credential. Does not implement `Debug` because it holds
+/// secrets.
+pub enum CreateCredential {
+    /// A call to a database server.
+    Database(DatabaseCall),
+    /// A sequence of AWS actions.
+    Aws(AwsCredentialSteps),
+}
+
+impl CreateCredential {
+    /// Returns whether the external system generates the secret, which is then unknown until the
+    /// credential exists.
+    pub fn generates_secret_externally(&self) -> bool {
+        matches!(self, Self::Aws(_))
+    }
+}
+
+impl From<DatabaseCall> for CreateCredential {
+    fn from(call: DatabaseCall) -> Self {
+        Self::Database(call)
+    }
+}
+
+impl From<AwsCredentialSteps> for CreateCredential {
+    fn from(create: AwsCredentialSteps) -> Self {
+        Self::Aws(create)
+    }
+}
+
+/// Credentials that must be revoked before the response is sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwaitedRevocation {
+    /// Selects the credentials.
+    pub credentials: RevocationTarget,
+    /// Whether to abandon credentials that the external system refuses to revoke.
+    pub force: bool,
+}
+
+/// A password rotation in an external system. Both the old and the new password are stored until it
+/// is known which is in effect. Does not implement `Debug` because it holds secrets.
+pub struct Rotation {
+    /// The connection or static role whose password is rotated.
+    pub owner: PasswordOwner,
+    /// When the new password was stored.
+    pub started_at: UnixMillis,
+    /// The call that sets the new password. A call that only logs in determines the outcome of an
+    /// earlier attempt.
+    pub call: DatabaseCall,
+    /// Logins with the old and the new password, if only a login can show which is in effect.
+    pub probes: Option<PasswordProbes>,
+    /// Identifies the idempotency record for the response, if the request has a request ID.
+    pub request: Option<PendingRequest>,
+}
+
+/// The settings for logging in to one server with the old and the new password.
+pub struct PasswordProbes {
+    /// Uses the old password.
+    pub old: DatabaseServer,
+    /// Uses the new password.
+    pub next: DatabaseServer,
+}
+
+/// Identifies the connection or static role whose password is rotated.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PasswordOwner {
+    /// The mount's ID.
+    pub mount: MountId,
+    /// True for a connection's root password, false for a static role's.
+    pub is_root: bool,
+    /// The name of the connection or role.
+    pub name: String,
+}
+
+/// The outcome of an attempt to rotate a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RotationOutcome {
+    /// The new password is in effect.
+    Changed,
+    /// The old password is in effect.
+    Unchanged,
+    /// The external system set the new password, but no login has verified it yet.
+    Unverified,
+    /// This attempt changed nothing, but an earlier one may have.
+    Untouched,
+    /// Either password may be in effect, and no attempt is in progress.
+    Unknown,
+    /// Either password may be in effect, and the attempt may still be applied.
+    Pending,
+}

@@ -1,0 +1,135 @@
+//! User lockout, which limits password guessing. After too many consecutive failed logins, a name
+//! is locked for a time, even for correct credentials. An auth method with guessable credentials
+//! only has to call [`Request::claim`]. The threshold and duration can be tuned per mount.
+//!
+//! Failures are counted in a fixed-size table in the active node's memory. The lock of an existing
+//! user is committed, so that it survives a failover. It is stored with the mount's records and
+//! deleted with them. Other names are locked only in memory, so guessing cannot fill storage and a
+//! lock does not reveal which users exist.
+
+use tenure_core::{
+    random::Random,
+    request_error::RequestError,
+    state::{BackendKey, BackendRows, Txn},
+    token::{Context, ErrorKind, TokenError},
+    types::{MountId, UnixMillis},
+};
+
+use super::{
+    external_call::ExternalCalls,
+    failed_logins::{FailedLogins, Failures, LockoutRules, LoginAttempt},
+    records::{self, Record},
+    request::Request,
+};
+
+const LOCKED: RequestError = RequestError::new(
+    ErrorKind::PermissionDenied,
+    "PERMISSION_DENIED",
+    "permission denied: the user is temporarily locked out after too many failed logins",
+);
+
+impl Record for Failures {
+    const KIND: u8 = u8::MAX;
+}
+
+impl Request<'_> {
+    /// Records a login attempt for `name` with guessable credentials. Call this before verifying
+    /// them. The pipeline then counts the outcome.
+    ///
+    /// # Errors
+    /// Fails if the name is locked.
+    pub fn claim(
+        &mut self,
+        name: &str,
+        display_name: &str,
+        exists: bool,
+    ) -> Result<(), RequestError> {
+        let (context, mount) = (self.context, self.mount.id);
+        let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
+        let stored = self.get::<Failures>(name)?;
+        let claim = LoginAttempt {
+            mount,
+            mount_path: format!("{}/", self.mount.path.as_str()),
+            display_name: display_name.to_owned(),
+            name: name.to_owned(),
+            exists,
+            hash: key.name,
+            rules: LockoutRules::for_mount(self.mount),
+            stored_failures: stored.unwrap_or_default(),
+        };
+        let failed = &self.calls.failed_logins;
+        if claim.is_locked(context.now) || failed.locking_failures(&claim, context.now).is_some() {
+            return Err(LOCKED);
+        }
+        // The deletion is committed only if the login succeeds.
+        if stored.is_some() {
+            self.delete::<Failures>(name);
+        }
+        *self.calls.claim.borrow_mut() = Some(claim);
+        Ok(())
+    }
+
+    /// Unlocks a name and resets its failure count, on behalf of an operator.
+    pub fn unlock(&mut self, name: &str) {
+        let (context, mount) = (self.context, self.mount.id);
+        self.calls.unlock(context, mount, name, &mut self.txn);
+    }
+}
+
+impl ExternalCalls {
+    /// Unlocks a name in an auth method. The in-memory count is reset after the commit.
+    pub(crate) fn unlock(&self, context: Context<'_>, mount: MountId, name: &str, txn: &mut Txn) {
+        let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
+        txn.delete::<BackendRows>(&key);
+        *self.unlocked.borrow_mut() = Some(key.name);
+    }
+
+    /// Records a request's outcome, with the error reason if it failed. Call this once per request.
+    /// Returns the attempt if its user must now be [locked](lock).
+    pub fn record_outcome(&self, refusal: Option<&str>, now: UnixMillis) -> Option<LoginAttempt> {
+        if let (Some(name), None) = (self.unlocked.take(), refusal) {
+            self.failed_logins.forget(name);
+        }
+        let claim = self.claim.take()?;
+        match refusal {
+            None => self.failed_logins.forget(claim.hash),
+            Some(reason) if reason == TokenError::WrongCredentials.reason() => {
+                let locks = self.failed_logins.count(&claim, now);
+                return (locks && claim.exists).then_some(claim);
+            }
+            Some(_) => {}
+        }
+        None
+    }
+}
+
+/// Plans the transaction that locks a user on every node. It is empty if the auth method was
+/// disabled, or if the name was unlocked and `failed` no longer has its count.
+///
+/// # Errors
+/// Fails if the state cannot be read or the record cannot be encrypted.
+pub fn lock(
+    context: Context<'_>,
+    claim: &LoginAttempt,
+    failed: &FailedLogins,
+    random: &mut dyn Random,
+) -> Result<Txn, RequestError> {
+    let mut txn = Txn::default();
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    // Read the row so that a concurrent unlock, which deletes it, conflicts with this transaction.
+    let key = BackendKey::new(
+        context.view.barrier(),
+        claim.mount,
+        Failures::KIND,
+        &claim.name,
+    );
+    context.view.get::<BackendRows>(&key)?;
+    if mounts.any(|mount| mount.id == claim.mount)
+        && let Some(failures) = failed.locking_failures(claim, context.now)
+    {
+        let at = (claim.mount, claim.name.as_str().into());
+        records::write(context, at, &failures, &mut txn, random)?;
+    }
+    Ok(txn)
+}

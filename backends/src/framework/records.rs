@@ -1,0 +1,394 @@
+//! Typed storage for backends. A record is identified by its name within the mount, or within a
+//! group that can be deleted at once. Unmounting deletes all records.
+
+use prost::Message;
+use tenure_core::{
+    barrier::{Barrier, NameHash},
+    random::Random,
+    request_error::RequestError,
+    state::{
+        BackendKey, BackendRecord, BackendRows, ReadError, Table, Txn, key_of, range_of, successor,
+    },
+    token::Context,
+    types::{MountId, Secret, limits::PAGE_ROWS_MAX},
+};
+
+use super::{
+    backend::Reply,
+    external_call::{ExternalCall, ExternalResult},
+    intent::IntentRecord,
+    refusals::{NOT_FOUND, UNREACHABLE},
+    request::{Request, Scope},
+};
+
+/// A type of stored record.
+pub trait Record: Message + Default {
+    /// Distinguishes this type from the backend's other record types. Never reuse a value, even
+    /// after its type is removed. 255 is reserved for lockouts, and values from 128 for the [expiry
+    /// index](crate::expiring).
+    const KIND: u8;
+}
+
+/// Identifies a record by name, or by group and name. Each record type uses only one of the two
+/// forms.
+#[derive(Clone, Copy)]
+pub struct RecordName<'a> {
+    group: Option<&'a str>,
+    name: &'a str,
+}
+
+impl<'a, S: AsRef<str> + ?Sized> From<&'a S> for RecordName<'a> {
+    fn from(name: &'a S) -> Self {
+        let (group, name) = (None, name.as_ref());
+        Self { group, name }
+    }
+}
+
+impl<'a, G: AsRef<str> + ?Sized, S: AsRef<str> + ?Sized> From<(&'a G, &'a S)> for RecordName<'a> {
+    fn from((group, name): (&'a G, &'a S)) -> Self {
+        let (group, name) = (Some(group.as_ref()), name.as_ref());
+        Self { group, name }
+    }
+}
+
+impl RecordName<'_> {
+    pub(crate) fn key<R: Record>(&self, barrier: &Barrier, mount: MountId) -> BackendKey {
+        let key = |name| BackendKey::new(barrier, mount, R::KIND, name);
+        match self.group {
+            Some(group) => key(group).member(barrier, self.name),
+            None => key(self.name),
+        }
+    }
+}
+
+/// Creates or replaces a record of a mount.
+pub(crate) fn write<R: Record>(
+    context: Context<'_>,
+    (mount, name): (MountId, RecordName<'_>),
+    record: &R,
+    txn: &mut Txn,
+    random: &mut dyn Random,
+) -> Result<(), RequestError> {
+    let barrier = context.view.barrier();
+    let key = name.key::<R>(barrier, mount);
+    let record = BackendRecord {
+        name: name.name.to_owned(),
+        data: Secret::new(record.encode_to_vec()),
+    };
+    txn.insert::<BackendRows>(barrier, &key, &record, random)?;
+    Ok(())
+}
+
+/// Decodes the record in a row.
+pub(crate) fn decode<R: Record>(row: &BackendRecord) -> Result<R, RequestError> {
+    decode_bytes(&row.data)
+}
+
+/// Decodes a record from bytes.
+pub(crate) fn decode_bytes<R: Record>(data: &Secret<Vec<u8>>) -> Result<R, RequestError> {
+    let record = R::decode(data.expose().as_slice());
+    let malformed = ReadError::Malformed {
+        table: BackendRows::NAME,
+    };
+    Ok(record.map_err(|_| malformed)?)
+}
+
+impl Scope<'_> {
+    fn key<R: Record>(&self, name: RecordName<'_>) -> BackendKey {
+        name.key::<R>(self.context.view.barrier(), self.mount.id)
+    }
+
+    /// Returns the named record.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    pub fn get<'n, R: Record>(
+        &self,
+        name: impl Into<RecordName<'n>>,
+    ) -> Result<Option<R>, RequestError> {
+        let key = self.key::<R>(name.into());
+        let row = self.context.view.get::<BackendRows>(&key)?;
+        let Some(row) = row else {
+            return Ok(None);
+        };
+        decode(&row.value).map(Some)
+    }
+}
+
+impl Request<'_> {
+    /// Commits a record, once, before the request continues. Returns the record as it was
+    /// committed.
+    ///
+    /// # Errors
+    /// Fails while the commit is pending, like [`Request::call_external`].
+    pub fn write_intent<R: Record>(&self, name: &str, record: &R) -> Result<R, RequestError> {
+        let intent = IntentRecord {
+            mount: self.mount.id,
+            kind: R::KIND,
+            name: name.to_owned(),
+            data: Secret::new(record.encode_to_vec()),
+        };
+        match self.call_external(ExternalCall::WriteIntent(intent))? {
+            ExternalResult::IntentWritten(data) => decode_bytes(data),
+            _ => Err(UNREACHABLE),
+        }
+    }
+
+    /// Creates or replaces a record.
+    ///
+    /// # Errors
+    /// Fails if the record cannot be encrypted.
+    pub fn put<'n, R: Record>(
+        &mut self,
+        name: impl Into<RecordName<'n>>,
+        record: &R,
+    ) -> Result<(), RequestError> {
+        let (context, at) = (self.context, (self.mount.id, name.into()));
+        write(context, at, record, &mut self.txn, self.random)
+    }
+
+    /// Deletes a record, if it exists.
+    pub fn delete<'n, R: Record>(&mut self, name: impl Into<RecordName<'n>>) {
+        let key = self.key::<R>(name.into());
+        self.txn.delete::<BackendRows>(&key);
+    }
+
+    /// Deletes all records of a group with one range deletion.
+    pub fn delete_group<R: Record>(&mut self, group: &str) {
+        let (prefix, _) = self.key_prefix::<R>(Some(group));
+        self.txn.delete_range(range_of::<BackendRows>(&prefix));
+    }
+
+    /// Returns the key prefix of these records, and a function that builds a record's key from its
+    /// name hash.
+    fn key_prefix<R: Record>(
+        &self,
+        group: Option<&str>,
+    ) -> (Vec<u8>, impl Fn(NameHash) -> BackendKey + use<R>) {
+        let (mount, kind) = (self.mount.id, R::KIND);
+        let group = group.map(|group| self.key::<R>(group.into()).name);
+        let mut prefix = [mount.as_bytes().as_slice(), &[kind]].concat();
+        prefix.extend(group.iter().flat_map(|group| group.as_bytes()));
+        let key = move |hash| BackendKey {
+            mount,
+            kind,
+            name: group.unwrap_or(hash),
+            member: group.map(|_| hash),
+        };
+        (prefix, key)
+    }
+
+    /// Returns the requested page of record names.
+    ///
+    /// # Errors
+    /// Fails if there are no records or the page token is invalid.
+    pub fn list<R: Record>(&self) -> Result<Reply, RequestError> {
+        self.list_filtered::<R>(None, |_| Ok(true))
+    }
+
+    /// Like `list`, within an optional group, and only for the records that pass `include`.
+    pub(crate) fn list_filtered<R: Record>(
+        &self,
+        group: Option<&str>,
+        include: impl Fn(&BackendRecord) -> Result<bool, RequestError>,
+    ) -> Result<Reply, RequestError> {
+        let view = self.context.view;
+        let (prefix, key) = self.key_prefix::<R>(group);
+        let (mut start, end) = range_of::<BackendRows>(&prefix);
+        let key_after = |hash| successor(&key_of::<BackendRows>(&key(hash)));
+        let after = self.page.start(NameHash::from_slice)?;
+        let is_first = after.is_none();
+        if let Some(name) = after {
+            start = key_after(name);
+        }
+        let limit = self.page.limit.clamp(1, PAGE_ROWS_MAX);
+        let rows = view.scan::<BackendRows>((start, end.clone()), limit)?;
+        let last = rows
+            .last()
+            .map(|row| row.key.member.unwrap_or(row.key.name));
+        let Some(last) = last else {
+            return match is_first {
+                true => Err(NOT_FOUND),
+                false => Ok(Reply::default()),
+            };
+        };
+        // A page of large records may be shorter than the limit, so check for another row.
+        let has_more = !view
+            .scan::<BackendRows>((key_after(last), end), 1)?
+            .is_empty();
+        let mut keys = Vec::with_capacity(rows.len());
+        for row in rows {
+            if include(&row.value)? {
+                keys.push(row.value.name);
+            }
+        }
+        Ok(Reply {
+            keys,
+            next_page: match has_more {
+                true => hex::encode(last.as_bytes()),
+                false => String::new(),
+            },
+            ..Reply::default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost_types::{Duration, Timestamp};
+    use tenure_core::{state::Mounts, token::Plan};
+
+    use super::*;
+    use crate::{ALL, Page, external_call::ExternalCalls, fields::Body, testing::TestCluster};
+
+    impl Record for Duration {
+        const KIND: u8 = 1;
+    }
+
+    impl Record for Timestamp {
+        const KIND: u8 = 2;
+    }
+
+    fn run<T>(
+        cluster: &mut TestCluster,
+        page: Page<'_>,
+        run: impl FnOnce(&mut Request<'_>) -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        let mount = cluster.rows::<Mounts>()[0].value[0].clone();
+        let (body, calls) = (Body::read(&[])?, ExternalCalls::default());
+        cluster.commit(|context, random| {
+            let mut request = Request {
+                scope: Scope {
+                    context,
+                    caller: None,
+                    mount: &mount,
+                    captures: &[],
+                },
+                page,
+                txn: Txn::default(),
+                random,
+                body: &body,
+                calls: &calls,
+            };
+            let response = run(&mut request)?;
+            Ok(Plan {
+                txn: request.txn,
+                response,
+            })
+        })
+    }
+
+    #[test]
+    fn records_are_stored_by_type_and_name() {
+        let mut cluster = TestCluster::new(1);
+        cluster.mount("a", ALL[0]);
+        let page = Page::default();
+        let seconds = |seconds| Duration { seconds, nanos: 0 };
+        let read = |cluster: &mut TestCluster, name: &str| {
+            let found = run(cluster, page, |request| request.get::<Duration>(name));
+            found.unwrap().map(|found| found.seconds)
+        };
+        run(&mut cluster, page, |request| {
+            request.put("one", &seconds(1))?;
+            request.put("two", &seconds(2))?;
+            request.put("one", &Timestamp::default())
+        })
+        .unwrap();
+        assert_eq!(read(&mut cluster, "one"), Some(1));
+        run(&mut cluster, page, |request| {
+            request.put("one", &seconds(3))?;
+            request.delete::<Duration>("two");
+            Ok(())
+        })
+        .unwrap();
+        assert_eq!(read(&mut cluster, "one"), Some(3));
+        assert_eq!(read(&mut cluster, "two"), None);
+        let other = run(&mut cluster, page, |request| {
+            request.get::<Timestamp>("one")
+        });
+        assert!(other.unwrap().is_some());
+    }
+
+    #[test]
+    fn list_is_paginated() {
+        let mut cluster = TestCluster::new(2);
+        cluster.mount("a", ALL[0]);
+        let none = run(&mut cluster, Page::default(), |request| {
+            request.list::<Duration>()
+        });
+        assert_eq!(
+            none.err().map(|error| error.reason),
+            Some("SECRET_NOT_FOUND")
+        );
+        let names = ["a", "b/c", "d", "e", "f", "g"];
+        run(&mut cluster, Page::default(), |request| {
+            request.put("other", &Timestamp::default())?;
+            names
+                .iter()
+                .try_for_each(|name| request.put(name, &Duration::default()))
+        })
+        .unwrap();
+        for limit in 1..8 {
+            let (mut found, mut after, mut pages) = (Vec::new(), String::new(), 0);
+            loop {
+                let page = Page {
+                    after: &after,
+                    limit,
+                };
+                let page = run(&mut cluster, page, |request| request.list::<Duration>()).unwrap();
+                found.extend(page.keys);
+                after = page.next_page;
+                pages += 1;
+                if after.is_empty() {
+                    break;
+                }
+            }
+            found.sort();
+            assert_eq!(found, names);
+            assert_eq!(pages, names.len().div_ceil(limit));
+        }
+        let page = Page {
+            after: "zz",
+            limit: 1,
+        };
+        let invalid = run(&mut cluster, page, |request| request.list::<Duration>());
+        assert_eq!(
+            invalid.err().map(|error| error.reason),
+            Some("INVALID_ARGUMENT")
+        );
+    }
+    #[test]
+    fn groups_are_listed_and_deleted_independently() {
+        let mut cluster = TestCluster::new(3);
+        cluster.mount("a", ALL[0]);
+        let page = Page::default();
+        run(&mut cluster, page, |request| {
+            for (group, name) in [("one", "a"), ("one", "b"), ("two", "a")] {
+                request.put((group, name), &Duration::default())?;
+            }
+            Ok(())
+        })
+        .unwrap();
+        let names = |cluster: &mut TestCluster, group: &str| {
+            let page = Page {
+                after: "",
+                limit: 9,
+            };
+            let listed = run(cluster, page, |request| {
+                request.list_filtered::<Duration>(Some(group), |_| Ok(true))
+            });
+            let mut names = listed.map_or(Vec::new(), |reply| reply.keys);
+            names.sort();
+            names
+        };
+        assert_eq!(names(&mut cluster, "one"), ["a", "b"]);
+        assert_eq!(names(&mut cluster, "two"), ["a"]);
+        run(&mut cluster, page, |request| {
+            request.delete_group::<Duration>("one");
+            Ok(())
+        })
+        .unwrap();
+        assert!(names(&mut cluster, "one").is_empty());
+        assert_eq!(names(&mut cluster, "two"), ["a"]);
+    }
+}

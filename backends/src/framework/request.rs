@@ -1,0 +1,391 @@
+//! The input of an endpoint handler: the resolved path, the request fields, and the transaction for
+//! its writes.
+
+use std::{collections::BTreeMap, ops::Deref};
+
+use tenure_core::{
+    lease::{
+        GrantedLease, LeaseInfo,
+        credential::{self, NewCredential},
+    },
+    random::Random,
+    request_error::RequestError,
+    state::{MountRecord, Txn},
+    token::{CallerToken, Context, ErrorKind, TokenError},
+    types::{Cidrs, Path, Secret, Ttl},
+};
+use zeroize::Zeroizing;
+
+use super::{
+    aws::{AwsCall, AwsOutcome, AwsValues},
+    database::{DatabaseCall, DatabaseOutcome},
+    external_call::{
+        Computation, ExternalCall, ExternalCalls, ExternalResult, HttpsRequest, ServiceAccount,
+    },
+    fields::{Body, Field, is_negative},
+    follow_up::{CreateCredential, FollowUp, PendingCredential},
+    pattern::Capture,
+    refusals::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
+};
+
+/// A computation rejected its input. This is an internal error, because this crate built the input.
+const NOT_COMPUTED: RequestError = RequestError::new(
+    ErrorKind::Storage,
+    "STORAGE",
+    "failed to process the input of an internal computation",
+);
+
+/// A request's resolved path, and the state against which the request is evaluated.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    /// The view, revocations, TTL limits and current time.
+    pub context: Context<'a>,
+    /// The authenticated caller, or `None` for a login.
+    pub caller: Option<&'a CallerToken>,
+    /// The mount that serves the path.
+    pub mount: &'a MountRecord,
+    pub(crate) captures: &'a [Capture<'a>],
+}
+
+impl<'a> Scope<'a> {
+    /// Returns the segment that `{name}` captured.
+    pub fn segment(&self, name: &str) -> &'a str {
+        self.segments(name).first().copied().unwrap_or_default()
+    }
+
+    /// Returns the segments that `{name...}` captured.
+    pub fn segments(&self, name: &str) -> &'a [&'a str] {
+        let mut captures = self.captures.iter();
+        let capture = captures.find(|capture| capture.name == name);
+        capture.map_or(&[], |capture| &capture.segments)
+    }
+}
+
+/// The requested page of a list.
+#[derive(Clone, Copy, Default)]
+pub struct Page<'a> {
+    /// The token from the previous page. Empty for the first page.
+    pub after: &'a str,
+    /// Maximum number of rows.
+    pub limit: usize,
+}
+
+impl Page<'_> {
+    /// Decodes the page token with `read`. Returns `None` for the first page.
+    ///
+    /// # Errors
+    /// Fails if the token is not valid for this list.
+    pub fn start<T>(
+        &self,
+        read: impl FnOnce(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, RequestError> {
+        if self.after.is_empty() {
+            return Ok(None);
+        }
+        let bytes = hex::decode(self.after).ok();
+        let start = bytes.and_then(|bytes| read(&bytes));
+        start.map(Some).ok_or_else(bad_page_token)
+    }
+}
+
+/// An authorized request. Does not implement `Debug` because it may hold secrets.
+pub struct Request<'a> {
+    pub(crate) scope: Scope<'a>,
+    /// The requested page, for a list.
+    pub page: Page<'a>,
+    /// The planned writes.
+    pub txn: Txn,
+    /// A source of randomness.
+    pub random: &'a mut dyn Random,
+    pub(crate) body: &'a Body<'a>,
+    pub(crate) calls: &'a ExternalCalls,
+}
+
+impl<'a> Deref for Request<'a> {
+    type Target = Scope<'a>;
+
+    fn deref(&self) -> &Scope<'a> {
+        &self.scope
+    }
+}
+
+impl<'a> Request<'a> {
+    /// Returns a copy of the request with another body and its own empty transaction.
+    pub(crate) fn with_body<'b>(&'b mut self, body: &'b Body<'b>) -> Request<'b> {
+        Request {
+            scope: self.scope,
+            page: self.page,
+            txn: Txn::default(),
+            random: &mut *self.random,
+            body,
+            calls: self.calls,
+        }
+    }
+
+    /// Returns the result of an external call.
+    ///
+    /// # Errors
+    /// Fails if the call has not run yet. The handler must return the error, and is run again once
+    /// the result is available.
+    pub fn call_external(&self, call: ExternalCall) -> Result<&'a ExternalResult, RequestError> {
+        self.calls.call(call)
+    }
+
+    /// Returns the output of a slow computation.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]), or if the input is invalid.
+    pub fn compute(
+        &self,
+        work: Computation,
+        input: Zeroizing<Vec<u8>>,
+    ) -> Result<&'a [u8], RequestError> {
+        match self.call_external(ExternalCall::Compute { work, input })? {
+            ExternalResult::Computed(Some(output)) => Ok(output),
+            _ => Err(NOT_COMPUTED),
+        }
+    }
+
+    /// Returns the outputs of a chunked computation, in input order.
+    ///
+    /// # Errors
+    /// See [`Self::compute`].
+    pub fn compute_parts(
+        &self,
+        work: Computation,
+        inputs: Vec<Zeroizing<Vec<u8>>>,
+    ) -> Result<Vec<&'a [u8]>, RequestError> {
+        let ExternalResult::ComputedParts(outputs) =
+            self.call_external(ExternalCall::ComputeParts { work, inputs })?
+        else {
+            return Err(NOT_COMPUTED);
+        };
+        let outputs = outputs.iter().map(|output| output.as_ref());
+        let outputs = outputs.map(|output| output.map(|output| output.as_slice()));
+        outputs.collect::<Option<_>>().ok_or(NOT_COMPUTED)
+    }
+
+    /// Returns the status and body of the response to an HTTPS request.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]), or with a retryable error
+    /// if the server is unreachable.
+    pub fn call_https(&self, request: HttpsRequest) -> Result<(u16, &'a [u8]), RequestError> {
+        match self.call_external(ExternalCall::Https(request))? {
+            ExternalResult::Https(status, body) => Ok((*status, body)),
+            _ => Err(UNREACHABLE),
+        }
+    }
+
+    /// Returns the service account of this node's pod, if it has one.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]).
+    pub fn service_account(&self) -> Result<Option<&'a ServiceAccount>, RequestError> {
+        match self.call_external(ExternalCall::ServiceAccount)? {
+            ExternalResult::ServiceAccount(account) => Ok(account.as_ref()),
+            _ => Err(UNREACHABLE),
+        }
+    }
+
+    /// Returns the result of a database call.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]).
+    pub fn call_database(&self, call: DatabaseCall) -> Result<&'a DatabaseOutcome, RequestError> {
+        self.calls.call_database(call)
+    }
+
+    /// Returns the values in the response to an AWS call.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]), or if AWS rejects the call
+    /// or is unreachable.
+    pub fn call_aws(&self, call: AwsCall) -> Result<&'a AwsValues, RequestError> {
+        match self.call_external(ExternalCall::Aws(Box::new(call)))? {
+            ExternalResult::Aws(AwsOutcome::Done(values)) => Ok(values),
+            ExternalResult::Aws(AwsOutcome::Refused { code, message }) => {
+                Err(external_rejection(&format!("{code}: {message}")))
+            }
+            ExternalResult::Aws(AwsOutcome::Unreachable(problem)) => {
+                Err(external_unreachable(problem))
+            }
+            _ => Err(UNREACHABLE),
+        }
+    }
+
+    /// Creates a non-renewable lease for a credential that expires on its own after `ttl`.
+    ///
+    /// # Errors
+    /// Fails if the caller's token cannot hold a lease, or a quota is exceeded.
+    pub fn issue_fixed_lease(
+        &mut self,
+        path: Path,
+        ttl: Ttl,
+    ) -> Result<GrantedLease, RequestError> {
+        let caller = self.caller.ok_or(TokenError::InvalidToken)?;
+        let plan = credential::grant_self_expiring(self.context, caller, path, ttl, self.random)?;
+        self.txn.append(plan.txn);
+        Ok(plan.response)
+    }
+
+    /// Creates a lease for the caller's token, and schedules the credential's creation for after
+    /// the commit. The response is sent once the credential exists.
+    ///
+    /// # Errors
+    /// Fails if the caller's token cannot hold a lease, or a quota is exceeded.
+    pub fn issue<M: Into<CreateCredential>>(
+        &mut self,
+        new: NewCredential<'_>,
+        create: impl FnOnce(&LeaseInfo) -> M,
+    ) -> Result<GrantedLease, RequestError> {
+        let caller = self.caller.ok_or(TokenError::InvalidToken)?;
+        let plan = credential::issue(self.context, caller, new, self.random)?;
+        self.txn.append(plan.txn);
+        let lease = &plan.response.info.id;
+        self.calls
+            .follow_up(FollowUp::Issue(Box::new(PendingCredential {
+                lease: self.context.view.barrier().name_chain(lease.segments()),
+                started_at: self.context.now,
+                create: create(&plan.response.info).into(),
+                request: None,
+            })));
+        Ok(plan.response)
+    }
+
+    /// Schedules external work for after the commit. The response waits for it.
+    pub fn follow_up(&self, follow_up: FollowUp) {
+        self.calls.follow_up(follow_up);
+    }
+
+    /// Returns the raw request body, a JSON object.
+    pub fn body(&self) -> &'a [u8] {
+        self.body.text().as_bytes()
+    }
+
+    /// Returns whether a field is present, even as `null`.
+    pub fn is_given(&self, field: &Field) -> bool {
+        self.body.value(field).is_some()
+    }
+
+    /// Returns whether a field is `null`.
+    pub fn is_null(&self, field: &Field) -> bool {
+        self.body.value(field) == Some("null")
+    }
+
+    /// Returns whether a field is a negative duration.
+    pub fn is_negative(&self, field: &Field) -> bool {
+        self.body.value(field).is_some_and(is_negative)
+    }
+
+    /// Parses a field with `read`, treating `null` as absent.
+    fn field<T>(
+        &self,
+        field: &Field,
+        read: impl FnOnce(&Field, &'a str) -> Result<T, RequestError>,
+    ) -> Result<Option<T>, RequestError> {
+        let value = self.body.value(field).filter(|value| *value != "null");
+        value.map(|value| read(field, value)).transpose()
+    }
+
+    /// Returns a string field.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn text(&self, field: &Field) -> Result<Option<String>, RequestError> {
+        self.field(field, Field::text)
+    }
+
+    /// Returns a secret string field.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn secret(&self, field: &Field) -> Result<Option<Secret<String>>, RequestError> {
+        Ok(self.text(field)?.map(Secret::new))
+    }
+
+    /// Returns an integer field. `null` and an empty string are 0.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn number(&self, field: &Field) -> Result<Option<u64>, RequestError> {
+        let value = self.body.value(field);
+        value.map(|value| field.number(value)).transpose()
+    }
+
+    /// Returns a list of integers.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn numbers(&self, field: &Field) -> Result<Option<Vec<u64>>, RequestError> {
+        self.field(field, Field::numbers)
+    }
+
+    /// Returns a boolean field. `null` and an empty string are false.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn boolean(&self, field: &Field) -> Result<Option<bool>, RequestError> {
+        let value = self.body.value(field);
+        value.map(|value| field.boolean(value)).transpose()
+    }
+
+    /// Returns a duration field. An empty string is zero.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn duration(&self, field: &Field) -> Result<Option<Ttl>, RequestError> {
+        self.field(field, Field::duration)
+    }
+
+    /// Returns a list of strings, omitting empty ones.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn texts(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
+        self.field(field, Field::texts)
+    }
+
+    /// Returns a list of strings that may contain commas, omitting empty ones.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn statements(&self, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
+        self.field(field, Field::statements)
+    }
+
+    /// Returns a list of IP addresses and CIDR blocks.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn networks(&self, field: &Field) -> Result<Option<Cidrs>, RequestError> {
+        self.field(field, Field::networks)
+    }
+
+    /// Returns a map of strings. `None` represents `null`, which removes the entry in a patch.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn map(
+        &self,
+        field: &Field,
+    ) -> Result<Option<BTreeMap<String, Option<String>>>, RequestError> {
+        self.field(field, Field::entries)
+    }
+
+    /// Returns the raw JSON of an object field.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn object(&self, field: &Field) -> Result<Option<&'a str>, RequestError> {
+        self.field(field, Field::object)
+    }
+
+    /// Returns the raw JSON of each object in a list.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn objects(&self, field: &Field) -> Result<Option<Vec<&'a str>>, RequestError> {
+        self.field(field, Field::objects)
+    }
+}

@@ -1,0 +1,120 @@
+//! The list of all backends, and their lookup by mount type and options. No other shared module
+//! imports a backend.
+
+use std::collections::BTreeMap;
+
+use tenure_core::{request_error::RequestError, state::MountRecord};
+
+use crate::{
+    auth,
+    framework::backend::{Backend, LoginSupport, MountKind},
+    identity, password_policy, secrets,
+};
+
+/// All backends. Register a new backend here.
+pub static ALL: &[&Backend] = &[
+    &secrets::aws::BACKEND,
+    &secrets::kv::V1,
+    &secrets::kv::V2,
+    &secrets::cubbyhole::BACKEND,
+    &secrets::database::BACKEND,
+    &secrets::transit::BACKEND,
+    &secrets::totp::BACKEND,
+    &identity::BACKEND,
+    &password_policy::BACKEND,
+    &auth::aws::BACKEND,
+    &auth::userpass::BACKEND,
+    &auth::approle::BACKEND,
+    &auth::kubernetes::BACKEND,
+    &auth::github::BACKEND,
+];
+
+impl Backend {
+    /// Returns the mount's backend, or `None` if this build does not include it.
+    pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
+        let mut matching = ALL.iter().copied().filter(|backend| {
+            // A secrets engine and an auth method may share a name.
+            backend.kind == mount.kind() && backend.name == mount.backend
+        });
+        let version = mount.version();
+        matching.find(|backend| backend.version.is_none_or(|supported| supported == version))
+    }
+}
+
+impl LoginSupport {
+    /// Returns the mount's login behaviour, or `None` if it does not support logins.
+    pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
+        Backend::for_mount(mount)?.logins.as_ref()
+    }
+}
+
+/// Checks that a backend of this type can be mounted with these options.
+///
+/// # Errors
+/// Fails if the type or an option is unsupported.
+pub fn check_mount(
+    kind: MountKind,
+    name: &str,
+    options: &BTreeMap<String, String>,
+) -> Result<(), RequestError> {
+    let matching = ALL
+        .iter()
+        .filter(|backend| backend.kind == kind && backend.name == name);
+    let versions: Vec<_> = matching
+        .filter(|backend| !backend.built_in)
+        .map(|backend| backend.version)
+        .collect();
+    if versions.is_empty() {
+        let problem = match kind {
+            MountKind::Secrets => "no such secrets engine",
+            MountKind::Auth => "no such auth method",
+        };
+        return Err(RequestError::argument("type", problem));
+    }
+    let versions: Vec<_> = versions.iter().flatten().map(u32::to_string).collect();
+    let problem = match options.get(MountRecord::VERSION) {
+        _ if versions.is_empty() && !options.is_empty() => format!("{name} accepts no options"),
+        _ if options.keys().any(|option| option != MountRecord::VERSION) => {
+            format!("{name} accepts only the \"version\" option")
+        }
+        Some(version) if !versions.contains(version) => {
+            format!("version must be {}", versions.join(" or "))
+        }
+        _ => return Ok(()),
+    };
+    Err(RequestError::argument("options", problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_types_and_options_are_rejected() {
+        let check = |kind, name, options: &[(&str, &str)]| {
+            let options = options
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()));
+            match check_mount(kind, name, &options.collect()) {
+                Ok(()) => "ok".to_owned(),
+                Err(error) => error.to_string(),
+            }
+        };
+        let kv = |options| check(MountKind::Secrets, "kv", options);
+        assert_eq!(kv(&[]), "ok");
+        assert_eq!(kv(&[("version", "2")]), "ok");
+        assert_eq!(kv(&[("version", "3")]), "options: version must be 1 or 2");
+        assert_eq!(kv(&[("version", "x")]), "options: version must be 1 or 2");
+        assert_eq!(
+            kv(&[("a", "1")]),
+            "options: kv accepts only the \"version\" option"
+        );
+        for (kind, name) in [
+            (MountKind::Secrets, "cubbyhole"),
+            (MountKind::Secrets, "none"),
+            (MountKind::Auth, "kv"),
+        ] {
+            assert!(check(kind, name, &[]).starts_with("type: no "), "{name}");
+        }
+    }
+}
