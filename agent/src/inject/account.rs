@@ -3,11 +3,12 @@
 
 use serde_json::{Value, json};
 
-use super::config::KUBERNETES_AUTH;
-use super::pod::list;
+use super::spec::list;
 use super::table;
 use super::values::{AnnotationError, Annotations};
 
+/// The auth method that uses a service account token.
+pub(super) const KUBERNETES_AUTH: &str = "kubernetes";
 /// Mount path for a token that none of the pod's containers mounts.
 const TOKEN_DIR: &str = "/var/run/secrets/vault.hashicorp.com/serviceaccount";
 /// Name of the volume created for such a token.

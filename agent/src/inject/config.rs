@@ -2,10 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use super::account::AccountToken;
+use super::account::{AccountToken, KUBERNETES_AUTH};
 use super::annotation::Annotation;
-use super::pod::{HOME, Role};
 use super::secrets::{self, SecretFile};
+use super::spec::{HOME, Role};
 use super::table;
 use super::values::{AnnotationError, Annotations};
 
@@ -84,9 +84,6 @@ const TLS: [(&str, &Annotation); 5] = [
     ("client_key", &table::CLIENT_KEY),
     ("tls_server_name", &table::TLS_SERVER_NAME),
 ];
-
-/// The auth method that uses a service account token.
-pub(super) const KUBERNETES_AUTH: &str = "kubernetes";
 
 /// Returns the `method` stanza.
 fn method(

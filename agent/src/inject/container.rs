@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::account::AccountToken;
 use super::annotation::Annotation;
-use super::pod::{HOME, Role, list};
 use super::secrets::SecretFile;
+use super::spec::{HOME, Role, list};
 use super::values::{AnnotationError, Annotations};
 use super::{config, table};
 use crate::limits::{CONTAINER_PATCH_DEPTH_MAX, CONTAINER_PATCH_STEPS_MAX};

@@ -15,6 +15,7 @@ mod container;
 mod pod;
 mod secrets;
 mod server;
+mod spec;
 pub mod table;
 pub mod values;
 

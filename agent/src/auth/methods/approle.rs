@@ -7,8 +7,8 @@ use tenure_edge::config::keys::{KeyTable, PATH, ValueType, key, needed, none};
 use tenure_edge::config::{ConfigError, Section, as_bool, as_string};
 use zeroize::Zeroizing;
 
+use super::common::{LoginCredentials, login};
 use super::files::SecretFile;
-use super::{LoginCredentials, login};
 
 /// Keys of `method "approle"`.
 pub const APPROLE: KeyTable = KeyTable {

@@ -10,7 +10,7 @@ use tenure_edge::config::{ConfigError, Section, as_string};
 use tenure_outbound::aws::{AwsKeys, keys::CredentialChain, login};
 use tokio::time::sleep;
 
-use super::{LoginCredentials, ROLE, required_string};
+use super::common::{LoginCredentials, ROLE, required_string};
 use crate::wait::jitter;
 
 /// Default interval for checking for new credentials, as in Vault.

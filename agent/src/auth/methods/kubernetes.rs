@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use tenure_edge::config::keys::{KeyTable, PATH, key};
 use tenure_edge::config::{ConfigError, Section, as_string};
 
+use super::common::{LoginCredentials, ROLE, login, required_string};
 use super::files::SecretFile;
-use super::{LoginCredentials, ROLE, login, required_string};
 
 /// Default path of a pod's service account token.
 const DEFAULT_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";

@@ -3,18 +3,19 @@
 
 mod approle;
 mod aws;
+mod common;
 mod files;
 mod kubernetes;
 mod secret_file;
 mod token_file;
 
-use tenure_client::{Client, Secret};
-use tenure_edge::config::keys::{KeyTable, TEXT, needed};
-use tenure_edge::config::{ConfigError, Section, as_string};
-use zeroize::Zeroizing;
+use tenure_client::Client;
+use tenure_edge::config::keys::KeyTable;
+use tenure_edge::config::{ConfigError, Section};
 
 use self::approle::Approle;
 use self::aws::Aws;
+pub(crate) use self::common::LoginCredentials;
 pub(super) use self::files::read as read_secret;
 use self::kubernetes::Kubernetes;
 use self::secret_file::{Github, Userpass};
@@ -45,17 +46,6 @@ pub enum Method {
     Github(Github),
     /// An existing token.
     TokenFile(TokenFile),
-}
-
-/// The credentials for a login.
-pub(crate) enum LoginCredentials {
-    /// A JSON body to write to `path`, relative to the mount.
-    Login {
-        path: String,
-        data: Zeroizing<Vec<u8>>,
-    },
-    /// An existing token, which needs no login.
-    Token(Secret),
 }
 
 impl Method {
@@ -122,25 +112,3 @@ impl Method {
         }
     }
 }
-
-/// Builds a login request for `path`.
-fn login(path: &str, fields: &[(&str, &str)]) -> Result<LoginCredentials, String> {
-    let fields: std::collections::BTreeMap<_, _> = fields.iter().copied().collect();
-    let data = serde_json::to_vec(&fields);
-    let data = data.map_err(|_| "failed to encode the login credentials as JSON")?;
-    Ok(LoginCredentials::Login {
-        path: path.to_owned(),
-        data: Zeroizing::new(data),
-    })
-}
-
-/// Parses a required string.
-fn required_string(section: &mut Section, key: &str) -> Result<String, ConfigError> {
-    match section.parse(key, as_string)? {
-        Some(set) => Ok(set.value),
-        None => Err(section.error(key, "is required")),
-    }
-}
-
-const ROLE: tenure_edge::config::keys::ConfigKey =
-    tenure_edge::config::keys::key("role", TEXT, needed, "Role to log in as.");

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, needed, no};
 use tenure_edge::config::{ConfigError, Section};
 
+use super::common::{LoginCredentials, login, required_string};
 use super::files::SecretFile;
-use super::{LoginCredentials, login, required_string};
 
 /// Keys of `method "userpass"`.
 pub const USERPASS: KeyTable = KeyTable {

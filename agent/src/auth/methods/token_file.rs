@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use tenure_edge::config::keys::{KeyTable, PATH, key, needed};
 use tenure_edge::config::{ConfigError, Section};
 
+use super::common::{LoginCredentials, required_string};
 use super::files::SecretFile;
-use super::{LoginCredentials, required_string};
 
 /// Keys of `method "token_file"`.
 pub const TOKEN_FILE: KeyTable = KeyTable {

@@ -10,7 +10,7 @@ use base64::{
 };
 use md5::{Digest as _, Md5};
 
-use super::functions::{Args, Function, FunctionResult, function, text};
+use super::call::{Args, Function, FunctionResult, function, map, text};
 use super::{bytes, json, toml, yaml};
 
 pub(super) const FUNCTIONS: &[Function] = &[
@@ -120,7 +120,7 @@ fn parsed(
     format: &str,
 ) -> FunctionResult {
     match &*args.text(0)? {
-        "" => super::functions::map([]),
+        "" => map([]),
         text => match parse(text) {
             Some(value) => Ok(json::read(&value)),
             None => Err(format!("argument 1 is not valid {format}")),

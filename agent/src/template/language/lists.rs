@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use gotmpl::Value;
 
-use super::functions::{Args, Function, FunctionResult, function, list};
+use super::call::{Args, Function, FunctionResult, function, list};
 use crate::limits::TEMPLATE_ITERATIONS_MAX;
 
 pub(super) const FUNCTIONS: &[Function] = &[

@@ -3,6 +3,7 @@
 //! fetched.
 
 mod bytes;
+mod call;
 mod encodings;
 pub mod functions;
 pub mod json;
@@ -28,6 +29,7 @@ use gotmpl::parse::{ListNode, Pos};
 use gotmpl::{FuncMap, MissingKey, Template, TemplateError, Value, ValueFunc};
 
 pub use self::bytes::to_text;
+use self::pass::strip_error_prefix;
 pub use self::pass::{FetchedValues, Query, RenderPass};
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_ITERATIONS_MAX};
 
@@ -108,15 +110,6 @@ impl Program {
         let text = text
             .map_err(|error| format!("template: {}: {}", self.name, strip_error_prefix(&error)))?;
         Ok(bytes::from_text(&text))
-    }
-}
-
-/// Returns the error's message without the common prefix.
-fn strip_error_prefix(error: &TemplateError) -> String {
-    let text = error.to_string();
-    match text.strip_prefix("execution error: ") {
-        Some(rest) => rest.to_owned(),
-        None => text,
     }
 }
 

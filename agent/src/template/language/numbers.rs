@@ -2,7 +2,7 @@
 
 use gotmpl::Value;
 
-use super::functions::{Args, Function, FunctionResult, function};
+use super::call::{Args, Function, FunctionResult, function};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function(

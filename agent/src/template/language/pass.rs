@@ -6,10 +6,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use gotmpl::{Template, Value};
+use gotmpl::{Template, TemplateError, Value};
 use tenure_core::types::UnixMillis;
 
-use super::functions::FunctionResult;
 use crate::limits::TEMPLATE_DEPTH_MAX;
 
 /// A value that a template requests. Identical queries are fetched once for all templates.
@@ -88,7 +87,7 @@ impl RenderPass {
     }
 
     /// Renders a named template, up to a maximum recursion depth.
-    pub(super) fn execute_named(&self, name: &str, data: &Value) -> FunctionResult {
+    pub(super) fn execute_named(&self, name: &str, data: &Value) -> Result<Value, String> {
         let template = self.template.get().and_then(Weak::upgrade);
         let template = template.ok_or("no template is being rendered")?;
         if self.depth.fetch_add(1, Relaxed) >= TEMPLATE_DEPTH_MAX {
@@ -99,7 +98,16 @@ impl RenderPass {
         let text = template.execute_template_to_string(name, data);
         self.depth.fetch_sub(1, Relaxed);
         text.map(Value::from)
-            .map_err(|error| super::strip_error_prefix(&error))
+            .map_err(|error| strip_error_prefix(&error))
+    }
+}
+
+/// Returns the error's message without the common prefix.
+pub(super) fn strip_error_prefix(error: &TemplateError) -> String {
+    let text = error.to_string();
+    match text.strip_prefix("execution error: ") {
+        Some(rest) => rest.to_owned(),
+        None => text,
     }
 }
 

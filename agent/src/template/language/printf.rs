@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use gotmpl::{Template, Value};
 
-use super::functions::{ANY, Function, FunctionResult, function};
+use super::call::{ANY, Function, FunctionResult, function};
+use super::pass::strip_error_prefix;
 
 pub(super) const PRINTF: Function = function("printf", (1, ANY), "", |_, args| {
     let format = args.text(0)?;
@@ -49,5 +50,5 @@ fn builtin_printf(values: &[Value]) -> FunctionResult {
     let call = Template::new("").parse(&format!("{{{{printf{arguments}}}}}"));
     let text = call.and_then(|call| call.execute_to_string(&Value::from(values.to_vec())));
     text.map(Value::from)
-        .map_err(|error| super::strip_error_prefix(&error))
+        .map_err(|error| strip_error_prefix(&error))
 }

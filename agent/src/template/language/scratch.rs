@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use gotmpl::Value;
 
-use super::functions::{Args, Function, FunctionResult, function, list, text};
+use super::call::{Args, Function, FunctionResult, function, list, text};
 use super::pass::{RenderPass, locked};
 
 pub(super) const FUNCTIONS: &[Function] = &[

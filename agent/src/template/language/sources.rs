@@ -9,7 +9,7 @@ use tenure_core::go_time;
 use tenure_edge::config::expand_address_templates;
 
 use super::bytes;
-use super::functions::{ANY, Args, Function, FunctionResult, function, text};
+use super::call::{ANY, Args, Function, FunctionResult, function, text};
 use super::pass::{Query, RenderPass};
 
 pub(super) const FUNCTIONS: &[Function] = &[

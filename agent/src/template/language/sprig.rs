@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use gotmpl::Value;
 
-use super::functions::{self, ANY, Args, Function, FunctionResult, function, list, map, text};
-use super::json;
+use super::call::{ANY, Args, Function, FunctionResult, function, list, map, text};
 use super::lists::{contains_value, filtered};
+use super::pass::RenderPass;
 use super::strings::{bounded, indented, to_strings};
+use super::{functions, json};
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_INDENT_MAX, TEMPLATE_ITERATIONS_MAX};
 
 pub(super) const FUNCTIONS: &[Function] = &[
@@ -460,7 +461,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// Calls the equivalent Consul Template function.
-fn delegate(pass: &super::RenderPass, args: Args<'_>, name: &str) -> FunctionResult {
+fn delegate(pass: &RenderPass, args: Args<'_>, name: &str) -> FunctionResult {
     let function = functions::all().find(|item| item.name == name);
     function.map_or(Ok(Value::Nil), |function| function.call(pass, args.0))
 }

@@ -3,7 +3,7 @@
 use gotmpl::Value;
 use regex::Regex;
 
-use super::functions::{Args, Function, FunctionResult, function, list, map, text};
+use super::call::{Args, Function, FunctionResult, function, list, map, text};
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_INDENT_MAX};
 
 pub(super) const FUNCTIONS: &[Function] = &[

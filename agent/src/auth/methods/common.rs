@@ -1,0 +1,40 @@
+//! The login credentials that every auto-auth method produces, and the settings that methods share.
+
+use std::collections::BTreeMap;
+
+use tenure_client::Secret;
+use tenure_edge::config::keys::{ConfigKey, TEXT, key, needed};
+use tenure_edge::config::{ConfigError, Section, as_string};
+use zeroize::Zeroizing;
+
+pub(super) const ROLE: ConfigKey = key("role", TEXT, needed, "Role to log in as.");
+
+/// The credentials for a login.
+pub(crate) enum LoginCredentials {
+    /// A JSON body to write to `path`, relative to the mount.
+    Login {
+        path: String,
+        data: Zeroizing<Vec<u8>>,
+    },
+    /// An existing token, which needs no login.
+    Token(Secret),
+}
+
+/// Builds a login request for `path`.
+pub(super) fn login(path: &str, fields: &[(&str, &str)]) -> Result<LoginCredentials, String> {
+    let fields: BTreeMap<_, _> = fields.iter().copied().collect();
+    let data = serde_json::to_vec(&fields);
+    let data = data.map_err(|_| "failed to encode the login credentials as JSON")?;
+    Ok(LoginCredentials::Login {
+        path: path.to_owned(),
+        data: Zeroizing::new(data),
+    })
+}
+
+/// Parses a required string.
+pub(super) fn required_string(section: &mut Section, key: &str) -> Result<String, ConfigError> {
+    match section.parse(key, as_string)? {
+        Some(set) => Ok(set.value),
+        None => Err(section.error(key, "is required")),
+    }
+}
