@@ -10,8 +10,9 @@ use super::ciphers::{is_supported, supported_suites};
 use super::error::ConfigError;
 use super::interfaces::{as_address, listen_address};
 use super::section::Section;
+use super::settings::{ListenerConfig, ListenerTls, ProxyTrust, TlsFiles, TlsVersion};
 use super::values::{Value, as_bool, as_string};
-use super::{ListenerConfig, ListenerTls, ProxyTrust, TlsFiles, TlsVersion, defaults, proxies};
+use super::{defaults, proxies};
 use crate::limits::EdgeLimits;
 
 /// A parsed listener whose request timeout may still be inherited from the top-level default.

@@ -5,8 +5,8 @@ use tenure_core::types::Cidrs;
 
 use super::error::ConfigError;
 use super::section::Section;
+use super::settings::{ForwardedFor, ProxyProtocol, ProxyTrust};
 use super::values::{Value, as_bool, as_string};
-use super::{ForwardedFor, ProxyProtocol, ProxyTrust};
 use tenure_core::hcl::NodeKind;
 
 const FORWARDED_ADDRESSES: &str = "x_forwarded_for_authorized_addrs";

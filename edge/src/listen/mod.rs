@@ -12,20 +12,17 @@ mod stack;
 mod status;
 mod tls;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use http::{Extensions, HeaderMap, Request, Response};
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
-use tonic::body::Body;
-use tower::util::BoxCloneSyncService;
 
 pub use accept::DrainOutcome;
 pub use conn::ConnInfo;
-pub use layers::{BodyBudget, Deadline, RequestId, Reservation, ResponseBudget};
+pub use layers::{
+    BodyBudget, BoxedService, Deadline, Edge, OperatorMatcher, RequestId, Reservation,
+    ResponseBudget,
+};
 pub use methods::Methods;
 pub use protocol::{Protocol, is_upload};
 pub use status::{APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details};
@@ -33,7 +30,6 @@ pub use tls::{TlsError, TlsReload};
 
 use crate::config::{ListenAddress, ListenerConfig, ListenerTls, ProxyTrust};
 use crate::limits::EdgeLimits;
-use crate::telemetry::Metrics;
 use accept::Acceptor;
 use socket::Socket;
 
@@ -56,53 +52,6 @@ pub enum ListenError {
         /// The underlying error.
         source: TlsError,
     },
-}
-
-/// Recognizes operators' requests, which may use the reserved capacity of an overloaded node. The
-/// default recognizes none.
-#[derive(Clone, Default)]
-pub struct OperatorMatcher(Option<Arc<OperatorPredicate>>);
-
-type OperatorPredicate = dyn Fn(&HeaderMap, &Extensions) -> bool + Send + Sync;
-
-impl OperatorMatcher {
-    /// Creates a matcher from a predicate on a request's headers and connection. The predicate is
-    /// called only when the node is at capacity, and must not block.
-    pub fn new(
-        predicate: impl Fn(&HeaderMap, &Extensions) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        Self(Some(Arc::new(predicate)))
-    }
-
-    fn is_operator<T>(&self, request: &Request<T>) -> bool {
-        let predicate = self.0.as_ref();
-        predicate.is_some_and(|predicate| predicate(request.headers(), request.extensions()))
-    }
-}
-
-impl std::fmt::Debug for OperatorMatcher {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("OperatorMatcher").finish_non_exhaustive()
-    }
-}
-
-/// The service behind a listener. It is boxed so that the middleware and protocol code are compiled
-/// once, in this crate, rather than for each binary.
-pub type BoxedService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
-
-/// The dependencies that a listener needs from its process.
-#[derive(Clone, Debug)]
-pub struct Edge {
-    /// The request and connection metrics.
-    pub metrics: Arc<Metrics>,
-    /// The known gRPC methods.
-    pub methods: Arc<Methods>,
-    /// The memory budget shared by all calls' bodies.
-    pub bodies: BodyBudget,
-    /// Recognizes requests that may use reserved capacity.
-    pub operators: OperatorMatcher,
-    /// Converts a gRPC status from the middleware to an error response for HTTP clients.
-    pub http_error: fn(&Status) -> Response<Body>,
 }
 
 /// A client listener that is bound but not yet serving.

@@ -8,10 +8,10 @@ use tonic::body::Body;
 use tower::{Service, ServiceBuilder};
 
 use super::layers::{
-    Admit, AssembleMessages, CatchPanic, EnforceDeadline, HttpErrors, Innermost, LimitMessages,
-    MiddlewareLayer, Observe, ReceiveBody, ResolveClient, ScrubHeaders, Stack,
+    Admit, AssembleMessages, BoxedService, CatchPanic, Edge, EnforceDeadline, HttpErrors,
+    Innermost, LimitMessages, MiddlewareLayer, Observe, ReceiveBody, ResolveClient, ScrubHeaders,
+    Stack,
 };
-use super::{BoxedService, Edge};
 use crate::config::ForwardedFor;
 use crate::limits::EdgeLimits;
 

@@ -1,19 +1,21 @@
 //! Tests of the listeners with well-behaved and misbehaving clients, over real sockets.
 
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use http::{Request, Response};
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tonic::Code;
+use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Code, Status};
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_types::StatusExt;
@@ -23,7 +25,7 @@ use tenure_admission::SlotLimits;
 
 use super::*;
 use crate::config::{LogConfig, LogFormat, LogLevel, TlsFiles};
-use crate::telemetry::{LogTarget, start_logs};
+use crate::telemetry::{LogTarget, Metrics, start_logs};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The memory budget for request bodies. One client may use a quarter of it.

@@ -15,10 +15,11 @@ use tonic::body::Body;
 use super::super::conn::ConnInfo;
 use super::super::protocol::Protocol;
 use super::super::status::{Applied, error_status};
-use super::super::{Edge, OperatorMatcher};
+use super::BodyBudget;
 use super::client_address::client_address;
+use super::dependencies::{Edge, OperatorMatcher};
+use super::middleware::{Middleware, Next};
 use super::responses::MeteredBody;
-use super::{BodyBudget, Middleware, Next};
 use crate::limits::{EdgeLimits, HEALTH_CALLS_MAX};
 use crate::telemetry::{Metrics, ShedReason};
 

@@ -16,15 +16,15 @@ use tenure_admission::ClientNetwork;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::super::Edge;
 use super::super::methods::Methods;
 use super::super::protocol::{Protocol, is_upload};
 use super::super::status::{Applied, error_status};
 use super::bodies::{BodyBudget, BodyCharge};
 use super::client_address::client_address;
+use super::dependencies::Edge;
 use super::message::{PREFIX_BYTES, applied, budget_exhausted, too_large};
+use super::middleware::{Middleware, Next};
 use super::read_ahead::read_ahead;
-use super::{Middleware, Next};
 use crate::limits::EdgeLimits;
 use crate::telemetry::Metrics;
 

@@ -10,7 +10,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::super::status::{Applied, error_status};
-use super::{Middleware, Next};
+use super::middleware::{Middleware, Next};
 
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct CatchPanic;

@@ -9,7 +9,7 @@ use tonic::body::Body;
 use tonic::transport::server::TcpConnectInfo;
 
 use super::super::status::{Applied, error_status};
-use super::{Middleware, Next};
+use super::middleware::{Middleware, Next};
 use crate::config::ForwardedFor;
 
 /// Returns the client's address, if it is known.

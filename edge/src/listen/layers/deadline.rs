@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 use super::super::protocol::is_upload;
 use super::super::status::{Applied, error_status};
-use super::{Middleware, Next};
+use super::middleware::{Middleware, Next};
 use crate::limits::{EdgeLimits, RESTORE_MS_MAX};
 
 const TIMEOUT_HEADER: &str = "grpc-timeout";

@@ -6,7 +6,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::super::protocol::Protocol;
-use super::{Middleware, Next};
+use super::middleware::{Middleware, Next};
 
 /// Holds the function that converts a gRPC status to an HTTP response.
 #[derive(Clone, Debug)]

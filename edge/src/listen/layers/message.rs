@@ -13,13 +13,13 @@ use tenure_admission::ClientNetwork;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::super::Edge;
 use super::super::methods::Methods;
 use super::super::protocol::{Protocol, is_upload};
 use super::super::status::{Applied, error_status};
 use super::bodies::{BodyBudget, BodyCharge};
 use super::client_address::client_address;
-use super::{Middleware, Next};
+use super::dependencies::Edge;
+use super::middleware::{Middleware, Next};
 use crate::limits::{EdgeLimits, HTTP_DRAIN_BYTES_MAX};
 use crate::telemetry::{Metrics, ShedReason};
 

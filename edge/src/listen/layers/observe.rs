@@ -16,10 +16,10 @@ use tonic::Code;
 use tonic::body::Body;
 use tracing::{Instrument, Span};
 
-use super::super::Edge;
 use super::super::conn::ConnInfo;
 use super::super::methods::Methods;
-use super::{Middleware, Next};
+use super::dependencies::Edge;
+use super::middleware::{Middleware, Next};
 use crate::telemetry::{InflightGuard, MethodName, Metrics};
 
 /// The response header that carries the request ID.

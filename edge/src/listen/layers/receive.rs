@@ -17,12 +17,12 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::super::Edge;
 use super::super::methods::Methods;
 use super::super::protocol::needs_full_body;
 use super::super::status::{Applied, error_status};
 use super::client_address::client_address;
-use super::{Middleware, Next};
+use super::dependencies::Edge;
+use super::middleware::{Middleware, Next};
 use crate::limits::{ARRIVING_REQUESTS_MAX, BODY_BYTES_PER_SECOND_MIN, BODY_MS_MAX};
 use crate::telemetry::{Metrics, ShedReason};
 

@@ -5,7 +5,7 @@
 use http::{HeaderMap, HeaderName, Request, Response};
 use tonic::body::Body;
 
-use super::{Middleware, Next};
+use super::middleware::{Middleware, Next};
 
 /// Headers with these prefixes are removed.
 const PREFIXES: [&str; 6] = [
