@@ -33,8 +33,15 @@ pub struct Builder {
     record_request_ids: bool,
 }
 
+impl Client {
+    /// Returns a builder for a client.
+    pub fn builder() -> Builder {
+        Builder::new()
+    }
+}
+
 impl Builder {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         Self {
             addresses: Vec::new(),
             ca_pem: None,

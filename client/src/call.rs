@@ -24,7 +24,6 @@ use tonic::{
 use zeroize::Zeroizing;
 
 use crate::{
-    builder::Builder,
     codec::BytesCodec,
     error::{Error, REQUEST_ID},
     limits::ANSWER_BYTES_MAX,
@@ -75,11 +74,6 @@ pub(crate) enum Scope {
 }
 
 impl Client {
-    /// Returns a builder for a client.
-    pub fn builder() -> Builder {
-        Builder::new()
-    }
-
     pub(crate) fn new(nodes: Vec<Node>, settings: Settings) -> Self {
         Self {
             nodes: Arc::new(nodes),
@@ -127,7 +121,8 @@ impl Client {
         client
     }
 
-    /// Returns a copy of the client with another retry window. See [`Builder::retry_window`].
+    /// Returns a copy of the client with another retry window. See
+    /// [`Builder::retry_window`](crate::Builder::retry_window).
     pub fn with_retry_window(&self, window: Duration) -> Client {
         let mut client = self.clone();
         client.settings.retry_window = Some(window);
@@ -287,7 +282,7 @@ impl Client {
     }
 
     /// Returns the server's log ID of the last successful request made through this client or a
-    /// clone. Requires [`Builder::record_request_ids`].
+    /// clone. Requires [`Builder::record_request_ids`](crate::Builder::record_request_ids).
     pub fn last_request_id(&self) -> Option<String> {
         let slot = self.settings.request_id.as_ref()?;
         slot.lock().unwrap_or_else(PoisonError::into_inner).clone()

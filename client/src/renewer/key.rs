@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, rc::Rc, sync::Arc};
 
-use super::Renewable;
+use super::event::Renewable;
 
 /// Names a token or a lease for [`Renewer::forget`](super::Renewer::forget): a [`Renewable`], or a
 /// string that holds a lease ID.

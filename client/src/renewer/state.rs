@@ -14,7 +14,7 @@ use tokio::{sync::Notify, time::Instant};
 
 pub(super) use self::responses::{not_renewable_event, renewal_event};
 use super::{
-    Renewable, RenewalEvent,
+    event::{Renewable, RenewalEvent},
     plan::{Due, RenewalPlan},
 };
 use crate::{

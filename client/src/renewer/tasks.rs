@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Code;
 
 use super::{
-    Renewable, RenewalEvent,
     api::{RenewalApi, TokenGrant},
+    event::{Renewable, RenewalEvent},
     plan::{Due, RenewalPlan, attempt_timeout},
     state::{EXPIRED, RenewerState, Work, not_renewable_event, renewal_event},
 };

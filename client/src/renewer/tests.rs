@@ -12,8 +12,9 @@ use tenure_proto::v1;
 use tokio::time::{Instant, advance, sleep, timeout};
 
 use super::{
-    Renewable, RenewalEvent, Renewer,
+    Renewer,
     api::{RenewalApi, TokenGrant},
+    event::{Renewable, RenewalEvent},
     plan::{Due, RenewalOutcome, RenewalPlan, attempt_timeout},
     state::{RenewalSettings, RenewerState},
     tasks,

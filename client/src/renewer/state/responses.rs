@@ -8,8 +8,8 @@ use crate::{
     error::{Error, INVALID_TOKEN},
     keep_alive::NOT_TRIED,
     renewer::{
-        Renewable, RenewalEvent,
         api::to_std_duration,
+        event::{Renewable, RenewalEvent},
         plan::{RenewalOutcome, RenewalPlan},
     },
     retry::random_u64,
