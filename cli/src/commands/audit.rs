@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use tenure_client::proto::AuditDevice;
 
-use super::{CommonArgs, Context};
+use super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
     output::audit_report,
@@ -101,11 +101,6 @@ pub(crate) async fn run(command: AuditCommand, context: &mut Context<'_>) -> Res
         AuditCommand::Disable(args) => disable(args, context).await,
         AuditCommand::Hash(args) => hash(args, context).await,
     }
-}
-
-/// Strips leading and trailing slashes.
-fn trim_slashes(text: &str) -> &str {
-    text.trim_matches('/')
 }
 
 async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {

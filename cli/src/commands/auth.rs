@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::{
-    CommonArgs, Context,
+    common::{CommonArgs, Context},
     login::Method,
     mounts::{self, Kind, MountsCommand},
 };

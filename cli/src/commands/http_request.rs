@@ -3,10 +3,14 @@
 use serde_json::json;
 
 use super::{
-    Command, Context,
+    Command,
     audit::{self, AuditCommand},
     auth::AuthCommand,
-    dry_run::{HttpRequest, Operation, unsupported},
+    common::Context,
+    dry_run::{
+        flags::unsupported,
+        request::{HttpRequest, Operation},
+    },
     kv, lease,
     mounts::{self, Kind},
     operator,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use tenure_client::{Client, Error};
 
-use super::{CommonArgs, Context};
+use super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{keys_report, print_warnings},

@@ -1,9 +1,10 @@
-//! The commands, one per file, and their shared flags, runtime and Ctrl-C handling.
+//! The commands, one per file, and their dispatch.
 
 mod agent;
 mod agent_inject;
 mod audit;
 mod auth;
+mod common;
 mod completion;
 mod delete;
 mod dev_cluster;
@@ -31,24 +32,13 @@ mod version;
 mod version_history;
 mod write;
 
-use std::{
-    future::Future,
-    hash::{BuildHasher, Hasher, RandomState},
-    time::Duration,
-};
+use clap::Subcommand;
 
-use clap::{Args, Subcommand};
-use tenure_client::Client;
-
-use self::list::ListDepth;
-use crate::{
-    connection::ConnectionArgs,
-    console::Console,
-    duration,
-    env::Env,
-    failure::{Failure, code},
-    output::{OutputArgs, wrapped_report},
+use self::{
+    common::{Context, interruptible},
+    list::ListDepth,
 };
+use crate::{console::Console, env::Env, failure::Failure};
 
 /// The top-level commands.
 #[derive(Subcommand, Debug)]
@@ -131,98 +121,9 @@ pub(crate) enum Command {
     Man(man::ManArgs),
 }
 
-/// Connection and output flags, shared by most commands that call a server.
-#[derive(Args, Clone, Debug, Default)]
-pub(crate) struct CommonArgs {
-    #[command(flatten)]
-    pub(crate) connection: ConnectionArgs,
-    #[command(flatten)]
-    pub(crate) output: OutputArgs,
-    /// Wrap the response in a single-use token with this TTL; see `tenure unwrap`. Environment:
-    /// TENURE_WRAP_TTL or VAULT_WRAP_TTL
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, help_heading = "Output")]
-    pub(crate) wrap_ttl: Option<Duration>,
-}
-
-impl CommonArgs {
-    /// Returns the wrapping TTL, if response wrapping was requested.
-    fn wrap_ttl(&self, env: &Env) -> Result<Option<Duration>, Failure> {
-        let ttl = match (self.wrap_ttl, env.setting("WRAP_TTL")) {
-            (None, Some(text)) => Some(duration::parse(&text).map_err(|error| {
-                Failure::local(format!(
-                    "Error in TENURE_WRAP_TTL or VAULT_WRAP_TTL: {error}"
-                ))
-            })?),
-            (ttl, _) => ttl,
-        };
-        Ok(ttl.filter(|ttl| !ttl.is_zero()))
-    }
-}
-
-/// The environment and console of a running command.
-pub(crate) struct Context<'a> {
-    pub(crate) env: &'a Env,
-    pub(crate) console: &'a mut Console,
-    /// The client that requests wrapped responses, and the flags for printing the wrapping token.
-    wrapping: Option<(Client, OutputArgs)>,
-}
-
-impl Context<'_> {
-    /// Returns a client that sends the current token.
-    fn client(&mut self, common: &CommonArgs) -> Result<Client, Failure> {
-        let client = common.connection.client(self.env, self.console)?;
-        self.wrapping(client, common)
-    }
-
-    /// Enables response wrapping on `client` if the flags or the environment request it.
-    fn wrapping(&mut self, client: Client, common: &CommonArgs) -> Result<Client, Failure> {
-        let Some(ttl) = common.wrap_ttl(self.env)? else {
-            return Ok(client);
-        };
-        let client = client.with_wrapping(ttl);
-        self.wrapping = Some((client.clone(), common.output.clone()));
-        Ok(client)
-    }
-
-    /// Prints the wrapping token if the response was wrapped. It replaces the command's own result,
-    /// because the command received no data.
-    fn show_wrapped(&mut self, result: Result<u8, Failure>) -> Result<u8, Failure> {
-        let Some((client, output)) = self.wrapping.take() else {
-            return result;
-        };
-        let Some(info) = client.take_wrap_info() else {
-            return result;
-        };
-        output.show(&wrapped_report(info), self.env, self.console)?;
-        Ok(code::OK)
-    }
-
-    /// Prints a response that has no data, and returns the exit code.
-    fn success(
-        &mut self,
-        common: &CommonArgs,
-        line: &str,
-        warnings: &[String],
-    ) -> Result<u8, Failure> {
-        common
-            .output
-            .show_success(line, warnings, self.env, self.console)?;
-        Ok(code::OK)
-    }
-
-    /// Returns a client that sends no token.
-    fn anonymous(&self, common: &CommonArgs) -> Result<Client, Failure> {
-        common.connection.anonymous(self.env)
-    }
-}
-
 /// Runs a command and returns its exit code.
 pub(crate) fn run(command: Command, env: &Env, console: &mut Console) -> Result<u8, Failure> {
-    let mut context = Context {
-        env,
-        console,
-        wrapping: None,
-    };
+    let mut context = Context::new(env, console);
     let result = dispatch(command, &mut context);
     context.show_wrapped(result)
 }
@@ -260,32 +161,4 @@ fn dispatch(command: Command, context: &mut Context<'_>) -> Result<u8, Failure> 
         Command::PathHelp(args) => interruptible(path_help::run(args, context)),
         Command::Operator(command) => interruptible(operator::run(command, context)),
     }
-}
-
-/// Runs a command until it completes or Ctrl-C is pressed. Ctrl-C drops the future, which restores
-/// terminal echo if a prompt was open.
-fn interruptible<F>(command: F) -> Result<u8, Failure>
-where
-    F: Future<Output = Result<u8, Failure>>,
-{
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::local(format!("Error starting the async runtime: {error}")))?;
-    let outcome = runtime.block_on(async {
-        tokio::select! {
-            outcome = command => outcome,
-            Ok(()) = tokio::signal::ctrl_c() => Err(Failure::quiet(code::INTERRUPTED)),
-        }
-    });
-    // A thread may still be blocked on terminal input. It must not delay the exit.
-    runtime.shutdown_background();
-    outcome
-}
-
-/// Returns a random request ID. It must be unique but need not be secret, so the random seed of
-/// `RandomState` is sufficient.
-fn new_request_id() -> String {
-    let random = || RandomState::new().build_hasher().finish();
-    format!("cli-{:016x}{:016x}", random(), random())
 }

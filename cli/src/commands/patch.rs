@@ -3,7 +3,10 @@
 use clap::Args;
 use tenure_client::proto::{PatchRequest, WriteResponse};
 
-use super::{CommonArgs, Context, new_request_id, write};
+use super::{
+    common::{CommonArgs, Context, new_request_id},
+    write,
+};
 use crate::{data_input, failure::Failure};
 
 /// Flags of `tenure patch`.

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use super::Context;
+use super::common::Context;
 use crate::{
     failure::{Failure, code},
     token_file,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use tenure_client::proto;
 
-use super::{CommonArgs, Context};
+use super::common::{CommonArgs, Context};
 use crate::{
     duration,
     failure::{Failure, code},

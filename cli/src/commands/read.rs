@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{CommonArgs, Context};
+use super::common::{CommonArgs, Context};
 use crate::{
     data_input,
     failure::{Failure, code},

@@ -7,7 +7,7 @@ use serde::Serialize;
 use tenure_client::proto::{HaStatus, Problem, SealStatus};
 use tenure_core::cluster_version::RAISE_COMMAND;
 
-use super::{CommonArgs, Context};
+use super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{Report, key_values, time},

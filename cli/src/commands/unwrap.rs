@@ -2,7 +2,10 @@
 
 use clap::Args;
 
-use super::{CommonArgs, Context, write};
+use super::{
+    common::{CommonArgs, Context},
+    write,
+};
 use crate::{failure::Failure, secret_input::Source, token_file};
 
 /// Flags of `tenure unwrap`.

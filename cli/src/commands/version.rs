@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::Context;
+use super::common::Context;
 use crate::failure::{Failure, code};
 
 /// Flags of `tenure version`: none.

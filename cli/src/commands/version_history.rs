@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::{Map, json};
 
-use super::{CommonArgs, Context};
+use super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{Report, columns, time},

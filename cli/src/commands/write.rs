@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use tenure_client::proto::{Auth, ReadResponse, WrapInfo, WriteRequest, WriteResponse};
 
-use super::{CommonArgs, Context, new_request_id};
+use super::common::{CommonArgs, Context, new_request_id};
 use crate::{
     data_input,
     failure::{Failure, code},

@@ -9,7 +9,7 @@ mod zsh;
 use clap::{Args, Command, ValueEnum};
 use clap_complete::Generator;
 
-use super::Context;
+use super::common::Context;
 use crate::{
     failure::{Failure, code},
     help::{summary, visible_subcommands},

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{HttpRequest, Operation};
+use super::request::{HttpRequest, Operation};
 use crate::{connection::TlsSettings, failure::Failure};
 
 /// The characters to escape in a query: all but RFC 3986's unreserved ones.

@@ -4,22 +4,27 @@
 //! the equivalent HTTP request. A dry run never enters the code that executes commands.
 
 mod curl;
+pub(super) mod flags;
 mod policy;
-mod request;
+pub(super) mod request;
 
-use clap::{Arg, ArgAction, ArgMatches, FromArgMatches, ValueEnum};
+use clap::{Arg, ArgAction, ArgMatches, FromArgMatches};
 
-pub(super) use self::request::{HttpRequest, Operation};
-use super::{Command, CommonArgs, Context, http_request, interruptible, write};
+use self::{
+    flags::{CURL_FLAG, POLICY_FLAG, unsupported},
+    request::HttpRequest,
+};
+use super::{
+    Command,
+    common::{CommonArgs, Context, interruptible},
+    http_request, write,
+};
 use crate::{
     connection::ConnectionArgs,
     console::Console,
     env::Env,
     failure::{Failure, code},
 };
-
-const CURL_FLAG: &str = "output-curl-string";
-const POLICY_FLAG: &str = "output-policy";
 
 /// The commands that have an HTTP translation, as a prefix and the words that may follow it.
 const SUPPORTED: [(&str, &str); 11] = [
@@ -102,11 +107,7 @@ impl<'a> DryRun<'a> {
         if !is_supported(&self.name) {
             return Err(unsupported(&format!("`{}`", self.name)));
         }
-        let mut context = Context {
-            env,
-            console,
-            wrapping: None,
-        };
+        let mut context = Context::new(env, console);
         interruptible(async {
             let request = http_request::translate(command, &mut context).await?;
             let text = match self.flag {
@@ -133,17 +134,4 @@ impl<'a> DryRun<'a> {
         let address = client.addresses().next().unwrap_or_default();
         curl::render(request, address, &connection.tls(env), wrap_ttl)
     }
-}
-
-/// Returns the failure for a command or flag that has no single equivalent HTTP request.
-pub(super) fn unsupported(subject: &str) -> Failure {
-    Failure::local(format!(
-        "Error: -{CURL_FLAG} and -{POLICY_FLAG} are not supported for {subject}. Nothing was \
-         changed."
-    ))
-}
-
-/// Returns the name of a flag's value, such as `default-batch`. The API uses the same names.
-pub(super) fn value_name(value: Option<impl ValueEnum>) -> Option<String> {
-    Some(value?.to_possible_value()?.get_name().to_owned())
 }

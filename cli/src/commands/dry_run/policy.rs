@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{HttpRequest, Operation};
+use super::request::{HttpRequest, Operation};
 
 /// The paths that require `sudo`. A trailing slash matches every path under it.
 const SUDO_PATHS: [&str; 23] = [

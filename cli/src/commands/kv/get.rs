@@ -4,7 +4,10 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{json, value::RawValue};
 
-use super::{super::Context, PathArgs, SecretLocation, print_write_response, version_body};
+use super::{
+    super::common::Context,
+    location::{PathArgs, SecretLocation, print_write_response, version_body},
+};
 use crate::{
     failure::{Failure, code},
     output::kv_report,

@@ -5,13 +5,16 @@ use serde_json::json;
 
 use super::{
     super::{
-        Context,
-        dry_run::{HttpRequest, Operation, unsupported},
+        common::Context,
+        dry_run::{
+            flags::unsupported,
+            request::{HttpRequest, Operation},
+        },
     },
-    KvCommand, PathArgs,
+    KvCommand,
+    location::{PathArgs, version_body},
     metadata::MetadataCommand,
     patch::PatchMethod,
-    version_body,
 };
 use crate::failure::Failure;
 

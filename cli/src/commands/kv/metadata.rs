@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{ArgAction, Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::{super::Context, PathArgs};
+use super::{super::common::Context, location::PathArgs};
 use crate::{
     duration,
     failure::{Failure, code},

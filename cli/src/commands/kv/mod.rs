@@ -3,23 +3,21 @@
 
 mod get;
 pub(super) mod http_request;
+mod location;
 mod metadata;
 mod patch;
 mod put;
 mod versions;
 
 use clap::{Args, Subcommand};
-use tenure_client::{Client, proto};
+use tenure_client::proto;
 
+use self::location::PathArgs;
 use super::{
-    CommonArgs, Context,
+    common::{CommonArgs, Context},
     list::{self, ListDepth},
-    new_request_id,
 };
-use crate::{
-    failure::{Failure, code},
-    output::data_report,
-};
+use crate::failure::{Failure, code};
 
 /// Subcommands of `tenure kv`.
 #[derive(Subcommand, Debug)]
@@ -52,21 +50,6 @@ pub(crate) enum KvCommand {
     Metadata(metadata::MetadataCommand),
 }
 
-/// Arguments that identify a secret.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct PathArgs {
-    /// Path of the secret, including the mount unless -mount is set
-    #[arg(value_name = "PATH")]
-    path: String,
-
-    /// Mount path of the engine
-    #[arg(long, value_name = "PATH")]
-    mount: Option<String>,
-
-    #[command(flatten)]
-    common: CommonArgs,
-}
-
 /// Flags of `tenure kv enable-versioning`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct MountArgs {
@@ -76,95 +59,6 @@ pub(crate) struct MountArgs {
 
     #[command(flatten)]
     common: CommonArgs,
-}
-
-/// A secret's path, resolved to its mount and name.
-#[derive(Clone)]
-struct SecretLocation {
-    client: Client,
-    mount: String,
-    name: String,
-    versioned: bool,
-}
-
-impl PathArgs {
-    async fn resolve(&self, context: &mut Context<'_>) -> Result<SecretLocation, Failure> {
-        let client = context.client(&self.common)?;
-        let name = self.path.trim_matches('/');
-        let full_path = match &self.mount {
-            Some(mount) if name.is_empty() => mount.trim_matches('/').to_owned(),
-            Some(mount) => format!("{}/{name}", mount.trim_matches('/')),
-            None => name.to_owned(),
-        };
-        let found = client
-            .without_wrapping()
-            .get_mount(&full_path)
-            .await
-            .map_err(|error| Failure::call("looking up the mount", &error))?;
-        let mount = found.path.trim_end_matches('/');
-        let name = full_path.strip_prefix(mount).unwrap_or(&full_path);
-        Ok(SecretLocation {
-            client,
-            mount: mount.to_owned(),
-            name: name.trim_start_matches('/').to_owned(),
-            versioned: found.options.get("version").is_some_and(|text| text == "2"),
-        })
-    }
-}
-
-impl SecretLocation {
-    /// Returns a copy for intermediate reads, whose responses must not be wrapped.
-    fn without_wrapping(&self) -> Self {
-        Self {
-            client: self.client.without_wrapping(),
-            ..self.clone()
-        }
-    }
-
-    /// Returns the API path for `part`, such as `data` or `metadata`. Version 1 has no such
-    /// segment.
-    fn path(&self, part: &str) -> String {
-        let middle = if self.versioned { part } else { "" };
-        let parts = [self.mount.as_str(), middle, self.name.as_str()];
-        let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-        parts.join("/")
-    }
-
-    /// Fails unless the engine is version 2.
-    fn require_versioned(&self) -> Result<(), Failure> {
-        match self.versioned {
-            true => Ok(()),
-            false => Err(Failure::local(
-                "Error: this operation requires version 2 of the kv engine, and the mount \
-                 is not versioned",
-            )),
-        }
-    }
-
-    async fn write(&self, part: &str, data: &str) -> Result<proto::WriteResponse, Failure> {
-        let request = proto::WriteRequest {
-            path: self.path(part),
-            data: data.as_bytes().to_vec(),
-            request_id: new_request_id(),
-        };
-        let written = self.client.write(request).await;
-        written.map_err(|error| Failure::call("writing", &error))
-    }
-
-    async fn patch(&self, part: &str, data: &str) -> Result<proto::PatchResponse, Failure> {
-        let request = proto::PatchRequest {
-            path: self.path(part),
-            data: data.as_bytes().to_vec(),
-            request_id: new_request_id(),
-        };
-        let patched = self.client.patch(request).await;
-        patched.map_err(|error| Failure::call("patching", &error))
-    }
-
-    async fn delete(&self, part: &str) -> Result<proto::DeleteResponse, Failure> {
-        let deleted = self.client.delete(&self.path(part)).await;
-        deleted.map_err(|error| Failure::call("deleting", &error))
-    }
 }
 
 pub(crate) async fn run(command: KvCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
@@ -206,31 +100,5 @@ async fn enable_versioning(args: MountArgs, context: &mut Context<'_>) -> Result
     tuned.map_err(|error| Failure::call("tuning secrets engine", &error))?;
     let message = format!("Success! Tuned the secrets engine at: {path}/");
     context.console.line(&message)?;
-    Ok(code::OK)
-}
-
-/// Returns the request body for a new version. `data` is a JSON object, and `cas` is the expected
-/// current version.
-fn version_body(data: &str, cas: Option<u64>) -> String {
-    let options = cas.map_or_else(String::new, |cas| format!(r#","options":{{"cas":{cas}}}"#));
-    format!(r#"{{"data":{data}{options}}}"#)
-}
-
-/// Prints the response to a write: the new version's metadata, or a success message.
-fn print_write_response(
-    args: &PathArgs,
-    location: &SecretLocation,
-    data: &[u8],
-    warnings: Vec<String>,
-    context: &mut Context<'_>,
-) -> Result<u8, Failure> {
-    if data.is_empty() {
-        let message = format!("Success! Data written to: {}", location.path("data"));
-        return context.success(&args.common, &message, &warnings);
-    }
-    let report = data_report(data, None, warnings, location.client.last_request_id())?;
-    args.common
-        .output
-        .show(&report, context.env, context.console)?;
     Ok(code::OK)
 }

@@ -3,7 +3,10 @@
 use clap::{Args, ValueEnum};
 
 use super::{
-    super::Context, SecretLocation, get, print_write_response, put::PutArgs, version_body,
+    super::common::Context,
+    get,
+    location::{SecretLocation, print_write_response, version_body},
+    put::PutArgs,
 };
 use crate::{
     data_input::{self, Fields},

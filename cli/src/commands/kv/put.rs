@@ -2,7 +2,10 @@
 
 use clap::Args;
 
-use super::{super::Context, PathArgs, SecretLocation, print_write_response, version_body};
+use super::{
+    super::common::Context,
+    location::{PathArgs, SecretLocation, print_write_response, version_body},
+};
 use crate::{data_input, failure::Failure};
 
 /// Flags of `tenure kv put` and `tenure kv patch`.

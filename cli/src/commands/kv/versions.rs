@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{super::Context, PathArgs};
+use super::{super::common::Context, location::PathArgs};
 use crate::failure::Failure;
 
 /// Flags of `tenure kv delete`.

@@ -3,10 +3,7 @@
 use clap::{Args, ValueEnum};
 use tenure_client::proto::CountLeasesBy;
 
-use super::{
-    super::{CommonArgs, Context},
-    trim_slashes,
-};
+use super::super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
     output::{lease_count_report, print_warnings},

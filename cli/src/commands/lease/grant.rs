@@ -5,10 +5,7 @@ use std::time::Duration;
 use clap::{ArgAction, Args};
 use tenure_client::proto::GrantLeaseRequest;
 
-use super::{
-    super::{CommonArgs, Context, new_request_id},
-    trim_slashes,
-};
+use super::super::common::{CommonArgs, Context, new_request_id, trim_slashes};
 use crate::{
     duration,
     failure::{Failure, code},

@@ -3,8 +3,14 @@
 use serde_json::json;
 
 use super::{
-    super::dry_run::{HttpRequest, Operation, unsupported},
-    LeaseCommand, trim_slashes,
+    super::{
+        common::trim_slashes,
+        dry_run::{
+            flags::unsupported,
+            request::{HttpRequest, Operation},
+        },
+    },
+    LeaseCommand,
 };
 use crate::{duration::nonzero_seconds, failure::Failure};
 

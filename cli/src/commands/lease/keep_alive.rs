@@ -10,7 +10,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 use tenure_client::{ErrorKind, Renewable, RenewalEvent, Renewer};
 
-use super::{super::Context, trim_slashes};
+use super::super::common::{Context, trim_slashes};
 use crate::{
     connection::ConnectionArgs,
     duration,

@@ -4,10 +4,7 @@ use std::num::NonZeroUsize;
 
 use clap::Args;
 
-use super::{
-    super::{CommonArgs, Context},
-    trim_slashes,
-};
+use super::super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
     output::{leases_report, print_warnings},

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
     output::lease_report,
@@ -26,7 +26,7 @@ pub(crate) struct LookupArgs {
 pub(crate) async fn run(args: LookupArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let lease = client
-        .lookup_lease(super::trim_slashes(&args.id))
+        .lookup_lease(trim_slashes(&args.id))
         .await
         .map_err(|error| Failure::call("looking up lease", &error))?;
     if args.payload {

@@ -14,7 +14,7 @@ mod watch;
 use clap::Subcommand;
 
 pub(super) use self::revoke::revoke_prefix;
-use super::Context;
+use super::common::Context;
 use crate::failure::Failure;
 
 /// Subcommands of `tenure lease`.
@@ -61,9 +61,4 @@ pub(crate) async fn run(command: LeaseCommand, context: &mut Context<'_>) -> Res
         LeaseCommand::KeepAlive(args) => keep_alive::run(args, context).await,
         LeaseCommand::Watch(args) => watch::run(args, context).await,
     }
-}
-
-/// Strips leading and trailing slashes.
-fn trim_slashes(text: &str) -> &str {
-    text.trim_matches('/')
 }

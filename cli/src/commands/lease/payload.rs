@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
     output::lease_report,
@@ -27,7 +27,7 @@ pub(super) const HELP: &str = "Requires the read capability on sys/leases/payloa
 pub(crate) async fn run(args: PayloadArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let lease = client
-        .read_lease_payload(super::trim_slashes(&args.id))
+        .read_lease_payload(trim_slashes(&args.id))
         .await
         .map_err(|error| Failure::call("reading the lease's payload", &error))?;
     let output = &args.common.output;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     duration,
     failure::{Failure, code},
@@ -31,7 +31,7 @@ pub(crate) async fn run(args: RenewArgs, context: &mut Context<'_>) -> Result<u8
     let increment = args.increment.filter(|increment| !increment.is_zero());
     let client = context.client(&args.common)?;
     let renewed = client
-        .renew_lease(super::trim_slashes(&args.id), increment)
+        .renew_lease(trim_slashes(&args.id), increment)
         .await
         .map_err(|error| Failure::call("renewing lease", &error))?;
     args.common.output.show(

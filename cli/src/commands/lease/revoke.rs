@@ -3,7 +3,7 @@
 use clap::Args;
 use tenure_client::{Client, proto::RevokePrefixResponse};
 
-use super::{super::Context, trim_slashes};
+use super::super::common::{Context, trim_slashes};
 use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},

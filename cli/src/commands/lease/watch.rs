@@ -11,7 +11,7 @@ use tenure_client::{
 };
 use tokio::time::sleep;
 
-use super::{super::Context, trim_slashes};
+use super::super::common::{Context, trim_slashes};
 use crate::{
     connection::ConnectionArgs,
     failure::Failure,

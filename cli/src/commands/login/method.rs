@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tenure_client::Secret;
 use zeroize::Zeroizing;
 
-use super::{super::Context, aws};
+use super::{super::common::Context, aws};
 use crate::{
     failure::Failure,
     secret_input::{Source, password, prompt},

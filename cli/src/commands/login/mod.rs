@@ -7,7 +7,7 @@ use clap::Args;
 use tenure_client::proto::{Auth, TokenInfo};
 
 pub(super) use self::method::Method;
-use super::{CommonArgs, Context};
+use super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{Format, OutputArgs, auth_report},

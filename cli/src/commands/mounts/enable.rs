@@ -6,8 +6,12 @@ use clap::Args;
 use tenure_client::proto::{MountConfig, MountRequest};
 
 use super::{
-    super::{CommonArgs, Context, new_request_id, token_kind::TokenKind},
-    Kind, options, to_proto_duration, trim_slashes,
+    super::{
+        common::{CommonArgs, Context, new_request_id, trim_slashes},
+        token_kind::TokenKind,
+    },
+    kind::Kind,
+    settings::{options, to_proto_duration},
 };
 use crate::{
     duration,

@@ -6,10 +6,17 @@
 use serde_json::json;
 
 use super::{
-    super::dry_run::{HttpRequest, Operation, value_name},
-    AUTH, Kind, MountsCommand,
+    super::{
+        common::trim_slashes,
+        dry_run::{
+            flags::value_name,
+            request::{HttpRequest, Operation},
+        },
+    },
+    MountsCommand,
     enable::EnableArgs,
-    options, trim_slashes,
+    kind::{AUTH, Kind},
+    settings::options,
     tune::TuneArgs,
 };
 use crate::failure::Failure;

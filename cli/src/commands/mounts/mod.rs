@@ -3,47 +3,21 @@
 
 mod enable;
 pub(super) mod http_request;
+mod kind;
+mod settings;
 mod tune;
-
-use std::{collections::BTreeMap, time::Duration};
 
 use clap::{Args, Subcommand};
 use tenure_client::{Error, proto};
 
-use super::{CommonArgs, Context};
+use self::kind::AUTH;
+pub(super) use self::kind::Kind;
+use super::common::{CommonArgs, Context, trim_slashes};
 use crate::{
     failure::{Failure, code},
     output::{mounts_report, print_warnings},
     progress,
 };
-
-/// The path prefix of auth mounts.
-const AUTH: &str = "auth/";
-
-/// Whether a command manages secrets engines or auth methods.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Secrets,
-    Auth,
-}
-
-impl Kind {
-    /// Returns the noun used in messages.
-    fn name(self) -> &'static str {
-        match self {
-            Self::Secrets => "secrets engine",
-            Self::Auth => "auth method",
-        }
-    }
-
-    /// Returns the full mount path. Users omit the `auth/` prefix of auth methods.
-    fn path(self, relative: &str) -> String {
-        match self {
-            Self::Secrets => relative.to_owned(),
-            Self::Auth => format!("{AUTH}{relative}"),
-        }
-    }
-}
 
 /// Subcommands of `tenure secrets` and `tenure auth`.
 #[derive(Subcommand, Debug)]
@@ -109,30 +83,6 @@ pub(crate) async fn run(
         MountsCommand::Tune(args) => tune::run(kind, *args, context).await,
         MountsCommand::Move(args) => remount(kind, args, context).await,
     }
-}
-
-/// Strips leading and trailing slashes.
-fn trim_slashes(text: &str) -> &str {
-    text.trim_matches('/')
-}
-
-fn to_proto_duration(duration: Option<Duration>) -> Option<proto::Duration> {
-    duration.and_then(|duration| proto::Duration::try_from(duration).ok())
-}
-
-/// Parses `-options`, and adds `-version` as the `version` option.
-fn options(version: Option<u32>, entries: &[String]) -> Result<BTreeMap<String, String>, Failure> {
-    let mut options = BTreeMap::new();
-    for entry in entries {
-        let (key, value) = entry
-            .split_once('=')
-            .ok_or_else(|| Failure::local("Error: -options must have the form key=value"))?;
-        options.insert(key.to_owned(), value.to_owned());
-    }
-    if let Some(version) = version {
-        options.insert("version".to_owned(), version.to_string());
-    }
-    Ok(options)
 }
 
 async fn disable(kind: Kind, args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {

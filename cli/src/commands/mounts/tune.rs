@@ -6,8 +6,12 @@ use clap::Args;
 use tenure_client::proto::{AuditKeys, Texts, TuneMountRequest, TuneTokensRequest};
 
 use super::{
-    super::{CommonArgs, Context, token_kind::TokenKind},
-    Kind, options, to_proto_duration, trim_slashes,
+    super::{
+        common::{CommonArgs, Context, trim_slashes},
+        token_kind::TokenKind,
+    },
+    kind::Kind,
+    settings::{options, to_proto_duration},
 };
 use crate::{
     duration,

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use serde::Serialize;
 use tenure_client::proto::GetClusterStatusResponse;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{Report, columns},

@@ -11,7 +11,7 @@ use tenure_core::types::TokenId;
 use zeroize::Zeroizing;
 
 use super::{
-    super::{CommonArgs, Context},
+    super::common::{CommonArgs, Context},
     key_share, pgp_key,
 };
 use crate::{

@@ -1,7 +1,10 @@
 //! Translates `tenure operator` commands to HTTP requests, for a dry run.
 
 use super::{
-    super::dry_run::{HttpRequest, Operation, unsupported},
+    super::dry_run::{
+        flags::unsupported,
+        request::{HttpRequest, Operation},
+    },
     OperatorCommand,
     raft::RaftCommand,
 };

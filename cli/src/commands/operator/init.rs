@@ -9,7 +9,7 @@ use tenure_client::{InitKeys, proto::InitRequest};
 use zeroize::Zeroizing;
 
 use super::{
-    super::{CommonArgs, Context},
+    super::common::{CommonArgs, Context},
     pgp_key,
 };
 use crate::{

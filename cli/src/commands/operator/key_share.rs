@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_client::Secret;
 use zeroize::Zeroizing;
 
-use super::super::Context;
+use super::super::common::Context;
 use crate::{
     failure::Failure,
     secret_input::{Source, prompt},

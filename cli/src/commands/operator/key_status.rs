@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 use tenure_client::proto::GetKeyStatusResponse;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{Report, key_values, time},

@@ -5,7 +5,7 @@ use clap::Args;
 use serde::Serialize;
 use tenure_client::proto::Member;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::{Report, columns},

@@ -23,7 +23,7 @@ mod unseal;
 
 use clap::Subcommand;
 
-use super::Context;
+use super::common::Context;
 use crate::failure::Failure;
 
 /// Subcommands of `tenure operator`.

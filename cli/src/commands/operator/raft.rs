@@ -11,7 +11,7 @@ use tenure_client::{
 };
 
 use super::{
-    super::{CommonArgs, Context},
+    super::common::{CommonArgs, Context},
     recover, snapshot,
 };
 use crate::{

@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use tenure_server::recover::{Survivor, recover};
 
-use super::super::Context;
+use super::super::common::Context;
 use crate::{
     failure::Failure,
     output::{key_values, time},

@@ -11,7 +11,7 @@ use tenure_client::{
 };
 
 use super::{
-    super::{CommonArgs, Context},
+    super::common::{CommonArgs, Context},
     key_share, pgp_key, rekey_backup,
     rekey_verify::{show_verification, submit_verification},
 };

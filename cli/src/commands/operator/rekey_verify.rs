@@ -4,7 +4,7 @@ use serde::Serialize;
 use tenure_client::{Client, proto::RekeyVerificationStatus};
 
 use super::{
-    super::Context,
+    super::common::Context,
     key_share,
     rekey::{PROMPT_LABEL, RekeyArgs, not_started},
 };

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::{
-    super::{CommonArgs, Context},
+    super::common::{CommonArgs, Context},
     key_status::report,
 };
 use crate::failure::{Failure, code};

@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 use tenure_client::proto::WriteRotationConfigRequest;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context};
 use crate::{
     duration,
     failure::{Failure, code},

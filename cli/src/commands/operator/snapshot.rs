@@ -16,7 +16,7 @@ use serde::Serialize;
 use tenure_client::Client;
 use tenure_server::backup::{Decoder, FormatError, Summary, Unpacker};
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context};
 use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},

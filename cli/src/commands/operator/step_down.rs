@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::super::Context;
+use super::super::common::Context;
 use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},

@@ -3,7 +3,10 @@
 use clap::Args;
 
 use super::{
-    super::{CommonArgs, Context, status::seal_report},
+    super::{
+        common::{CommonArgs, Context},
+        status::seal_report,
+    },
     key_share,
 };
 use crate::failure::{Failure, code};

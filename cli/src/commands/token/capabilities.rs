@@ -4,8 +4,8 @@ use clap::Args;
 use tenure_client::CapabilitiesOf;
 
 use super::{
-    super::{CommonArgs, Context},
-    token_argument,
+    super::common::{CommonArgs, Context},
+    argument::token_argument,
 };
 use crate::{
     failure::{Failure, code},

@@ -8,7 +8,7 @@ use tenure_client::{
     proto::{Auth, CreateTokenRequest, TokenType},
 };
 
-use super::super::{CommonArgs, Context, new_request_id};
+use super::super::common::{CommonArgs, Context, new_request_id};
 use crate::{
     duration,
     failure::{Failure, code},

@@ -4,13 +4,16 @@ use serde_json::{Value, json};
 
 use super::{
     super::{
-        Context,
-        dry_run::{HttpRequest, Operation, unsupported, value_name},
+        common::Context,
+        dry_run::{
+            flags::{unsupported, value_name},
+            request::{HttpRequest, Operation},
+        },
     },
-    AccessorArgs, TokenCommand,
+    TokenCommand,
+    argument::{AccessorArgs, token_argument},
     create::{self, CreateArgs},
     revoke::{Mode, RevokeArgs},
-    token_argument,
 };
 use crate::{duration::nonzero_seconds, failure::Failure};
 

@@ -8,7 +8,7 @@ use std::{
 use clap::{ArgAction, Args};
 use tenure_client::proto::ListAccessorsRequest;
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context};
 use crate::{
     duration,
     failure::{Failure, code},

@@ -3,8 +3,8 @@
 use clap::Args;
 
 use super::{
-    super::{CommonArgs, Context},
-    AccessorArgs, token_argument,
+    super::common::{CommonArgs, Context},
+    argument::{AccessorArgs, token_argument},
 };
 use crate::{
     failure::{Failure, code},

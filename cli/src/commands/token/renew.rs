@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 
 use super::{
-    super::{CommonArgs, Context},
-    AccessorArgs, token_argument,
+    super::common::{CommonArgs, Context},
+    argument::{AccessorArgs, token_argument},
 };
 use crate::{
     duration,

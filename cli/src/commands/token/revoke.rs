@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::{
-    super::{Context, lease::revoke_prefix},
-    AccessorArgs, token_argument,
+    super::{common::Context, lease::revoke_prefix},
+    argument::{AccessorArgs, token_argument},
 };
 use crate::{
     connection::ConnectionArgs,

@@ -5,7 +5,10 @@ use std::time::Duration;
 use clap::{ArgAction, Args, Subcommand};
 use tenure_client::proto::{Texts, WriteTokenRoleRequest};
 
-use super::super::{CommonArgs, Context, token_kind::TokenKind};
+use super::super::{
+    common::{CommonArgs, Context},
+    token_kind::TokenKind,
+};
 use crate::{
     duration,
     failure::{Failure, code},

@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use tenure_client::proto::{ListAccessorsRequest, TokenSummary};
 
-use super::super::{CommonArgs, Context};
+use super::super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
     output::tree_report,

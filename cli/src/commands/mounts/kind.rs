@@ -1,0 +1,29 @@
+//! The differences between secrets engines and auth methods, for the commands that manage both.
+
+/// The path prefix of auth mounts.
+pub(super) const AUTH: &str = "auth/";
+
+/// Whether a command manages secrets engines or auth methods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Secrets,
+    Auth,
+}
+
+impl Kind {
+    /// Returns the noun used in messages.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Secrets => "secrets engine",
+            Self::Auth => "auth method",
+        }
+    }
+
+    /// Returns the full mount path. Users omit the `auth/` prefix of auth methods.
+    pub(super) fn path(self, relative: &str) -> String {
+        match self {
+            Self::Secrets => relative.to_owned(),
+            Self::Auth => format!("{AUTH}{relative}"),
+        }
+    }
+}
