@@ -2,23 +2,17 @@
 //! or an error, so nothing is silently ignored. This module checks the types of values, not their
 //! meaning.
 
+mod stanzas;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_core::hcl::{Block, Document, Element, Item, Node, NodeKind, Position, Word};
+use tenure_core::hcl::{Document, Item, NodeKind, Position, Word};
 
 use super::error::{ConfigError, Origin};
 use super::keys::{self, KeyTable, UnsupportedKey, ValueType};
 use super::values::{Value, as_bool, as_duration, as_integer, as_number, as_string};
-
-/// The placeholder table of a stanza before [`Section::with`] is called.
-const EMPTY_TABLE: KeyTable = KeyTable {
-    stanza: "",
-    about: "",
-    keys: &[],
-    unsupported: &[],
-};
 
 /// A configured value and where it was set.
 #[derive(Clone, Debug)]
@@ -239,137 +233,6 @@ impl Section {
         }
     }
 
-    /// Consumes all stanzas named `key`. Accepts `name "label" { }`, `name { }`, `name = { }`, and
-    /// the JSON forms `"name": {"label": {…}}`, `"name": [{"label": {…}}]` and `"name": {…}`.
-    pub fn stanzas(
-        &mut self,
-        key: &str,
-        labelled: bool,
-    ) -> Result<Vec<(String, Section)>, ConfigError> {
-        let found = self.take_stanzas(key, labelled, !labelled)?.into_iter();
-        let lower = |(kind, section): (String, _)| (kind.to_lowercase(), section);
-        Ok(found.map(lower).collect())
-    }
-
-    /// Consumes all labelled stanzas named `key`, preserving the label's case, as in `env_template
-    /// "NAME" { }`.
-    ///
-    /// # Errors
-    /// The value is not a stanza, or has no label.
-    pub fn named(&mut self, key: &str) -> Result<Vec<(String, Section)>, ConfigError> {
-        self.take_stanzas(key, true, false)
-    }
-
-    /// Consumes all unlabelled stanzas named `key`. Unlike [`Self::stanzas`], it never treats
-    /// nested stanzas as JSON-style labels, so it suits `auto_auth { method { … } sink { … } }`.
-    ///
-    /// # Errors
-    /// The value is not a stanza.
-    pub fn blocks(&mut self, key: &str) -> Result<Vec<Section>, ConfigError> {
-        let found = self.take_stanzas(key, false, false)?.into_iter();
-        Ok(found.map(|(_, section)| section).collect())
-    }
-
-    /// Like [`Self::blocks`], for a stanza that may appear only once.
-    ///
-    /// # Errors
-    /// The value is not a stanza, or appears more than once.
-    pub fn block(&mut self, key: &str) -> Result<Option<Section>, ConfigError> {
-        let found = self.blocks(key)?;
-        self.at_most_one(key, found.into_iter())
-    }
-
-    fn take_stanzas(
-        &mut self,
-        key: &str,
-        labelled: bool,
-        may_be_named: bool,
-    ) -> Result<Vec<(String, Section)>, ConfigError> {
-        self.mark_read(key);
-        let mut out = Vec::new();
-        let mut found = self.take_all(key);
-        if labelled {
-            found = found.into_iter().flat_map(split_typed_list).collect();
-        }
-        for mut item in found {
-            if labelled {
-                type_to_label(&mut item);
-            }
-            let unlabelled = item.labels.is_empty();
-            let empty = matches!(&item.node.kind, NodeKind::Object(items, _) if items.is_empty());
-            let problem = match labelled {
-                true => format!("requires a type, such as {key} \"…\" {{ … }}"),
-                false => "must be a stanza: { … }".to_owned(),
-            };
-            let origin = self.origin_at(Some(item.key.at));
-            if labelled && unlabelled && empty {
-                return Err(self.error_at(origin, key, problem));
-            }
-            // JSON expresses labels as nested objects.
-            let has_label =
-                labelled || may_be_named && unlabelled && contains_only_blocks(&item.node);
-            match item.into_blocks(usize::from(has_label)) {
-                Ok(blocks) => {
-                    let sections = blocks.into_iter();
-                    out.extend(sections.map(|block| self.section(key, labelled, block)));
-                }
-                Err(_) => return Err(self.error_at(origin, key, problem)),
-            }
-        }
-        Ok(out)
-    }
-
-    /// Consumes the label after the stanza's type, such as `name` in `audit "file" "name" { }`.
-    pub fn label(&mut self) -> Option<String> {
-        match self.labels.is_empty() {
-            true => None,
-            false => Some(self.labels.remove(0).text),
-        }
-    }
-
-    /// Consumes a stanza that may appear only once.
-    pub fn stanza(&mut self, key: &str) -> Result<Option<Section>, ConfigError> {
-        let found = self.stanzas(key, false)?.into_iter();
-        self.at_most_one(key, found.map(|(_, section)| section))
-    }
-
-    fn at_most_one(
-        &self,
-        key: &str,
-        mut found: impl Iterator<Item = Section>,
-    ) -> Result<Option<Section>, ConfigError> {
-        let first = found.next();
-        match found.next() {
-            None => Ok(first),
-            Some(duplicate) => {
-                let problem = format!("only one {key} stanza is allowed");
-                Err(self.error_at(duplicate.origin(), key, problem))
-            }
-        }
-    }
-
-    /// Converts a block to a section. Also returns its type label, or an empty string.
-    fn section(&self, key: &str, labelled: bool, block: Block) -> (String, Section) {
-        let mut labels = block.labels.into_iter();
-        let kind = if labelled { labels.next() } else { None };
-        let kind = kind.map(|label| label.text);
-        let name = match &kind {
-            Some(kind) => format!("{key} {kind:?}"),
-            None => key.to_owned(),
-        };
-        let section = Section {
-            file: self.file.clone(),
-            at: Some(block.at),
-            name: self.full_key(&name),
-            items: block.items,
-            table: &EMPTY_TABLE,
-            read_keys: Vec::new(),
-            warnings: Vec::new(),
-            labels: labels.collect(),
-        };
-        (kind.unwrap_or_default(), section)
-    }
-
     /// Finishes reading the stanza. A leftover Vault key produces a warning or an error as the
     /// table specifies, and any other key is an error.
     pub fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
@@ -415,60 +278,4 @@ impl Section {
         warnings.extend(self.warnings);
         Ok(())
     }
-}
-
-/// Splits a list such as `[{"type": "file", …}]` into one item per element, if every element has a
-/// `type`.
-fn split_typed_list(item: Item) -> Vec<Item> {
-    let has_type = |node: &Node| match &node.kind {
-        NodeKind::Object(items, _) => items.iter().any(is_type),
-        _ => false,
-    };
-    let NodeKind::List(elements, _) = &item.node.kind else {
-        return vec![item];
-    };
-    if !item.labels.is_empty() || !elements.iter().all(|element| has_type(&element.node)) {
-        return vec![item];
-    }
-    let NodeKind::List(elements, _) = item.node.kind else {
-        return Vec::new();
-    };
-    let key = item.key;
-    let to_item = |element: Element| Item {
-        key: Word {
-            text: key.text.clone(),
-            raw: key.raw.clone(),
-            at: element.node.at,
-        },
-        labels: Vec::new(),
-        node: element.node,
-        trivia: element.trivia,
-    };
-    elements.into_iter().map(to_item).collect()
-}
-
-fn is_type(item: &Item) -> bool {
-    item.key.text == "type" && matches!(item.node.kind, NodeKind::Text(_))
-}
-
-/// Rewrites `listener { type = "tcp" … }` as `listener "tcp" { … }`.
-fn type_to_label(item: &mut Item) {
-    let NodeKind::Object(items, _) = &mut item.node.kind else {
-        return;
-    };
-    if item.labels.is_empty()
-        && let Some(at) = items.iter().position(is_type)
-        && let NodeKind::Text(label) = items.remove(at).node.kind
-    {
-        item.labels.push(label);
-    }
-}
-
-/// Returns whether `node` is a non-empty object whose values are all objects.
-fn contains_only_blocks(node: &Node) -> bool {
-    let NodeKind::Object(items, _) = &node.kind else {
-        return false;
-    };
-    let block = |item: &Item| matches!(item.node.kind, NodeKind::Object(..));
-    !items.is_empty() && items.iter().all(block)
 }
