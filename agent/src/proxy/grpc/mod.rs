@@ -1,0 +1,10 @@
+//! Inspects unary gRPC calls for the cache. Messages are forwarded as raw bytes, and only those of
+//! the methods named in `message` are decoded.
+
+mod message;
+mod request;
+mod response;
+
+pub use self::message::unary_methods;
+pub use self::request::plan;
+pub use self::response::{lease_info, redact_token, response_status};
