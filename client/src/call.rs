@@ -13,7 +13,7 @@ use std::{
 
 use http::uri::PathAndQuery;
 use prost::{Message, bytes::Bytes};
-use tenure_proto::Rpc;
+use tenure_proto::{BytesCodec, Rpc};
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{
     Response, Status,
@@ -24,7 +24,6 @@ use tonic::{
 use zeroize::Zeroizing;
 
 use crate::{
-    codec::BytesCodec,
     error::{Error, REQUEST_ID},
     limits::ANSWER_BYTES_MAX,
     retry::{Idempotency, backoff, may_retry},

@@ -89,7 +89,6 @@ mod backup;
 mod builder;
 mod call;
 mod cluster;
-mod codec;
 mod error;
 mod health;
 mod keep_alive;

@@ -4,7 +4,10 @@
 
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
+mod codec;
 mod redact;
+
+pub use codec::BytesCodec;
 
 /// A request message, with its RPC method and response type.
 pub trait Rpc: prost::Message + Default + Clone + 'static {

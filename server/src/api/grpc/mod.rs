@@ -1,7 +1,6 @@
 //! The gRPC adapter. All unary methods share one handler, which decodes the request through the
 //! operations table.
 
-mod codec;
 mod entries;
 mod framing;
 mod generic;
@@ -18,7 +17,7 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use prost::Message;
 use tenure_edge::limits::REQUEST_BYTES_CEILING;
-use tenure_proto::{Rpc, v1};
+use tenure_proto::{BytesCodec, Rpc, v1};
 use tonic::{
     Status,
     body::Body,
@@ -29,7 +28,6 @@ use tonic::{
 };
 use tower::Service;
 
-use self::codec::PassthroughCodec;
 use super::Services;
 use crate::{
     audit::IncomingRequest,
@@ -100,7 +98,7 @@ impl Service<Request<Body>> for GrpcApi {
             method,
         };
         // The listener has decompressed the request and applied the configured size limit.
-        let mut grpc = Grpc::new(PassthroughCodec)
+        let mut grpc = Grpc::new(BytesCodec)
             .send_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(REQUEST_BYTES_CEILING);
         Box::pin(async move { Ok(grpc.unary(unary, request).await) })
@@ -115,8 +113,8 @@ struct UnaryHandler {
 }
 
 impl UnaryService<Bytes> for UnaryHandler {
-    type Response = CallResponse;
-    type Future = BoxFuture<'static, Result<tonic::Response<CallResponse>, Status>>;
+    type Response = Bytes;
+    type Future = BoxFuture<'static, Result<tonic::Response<Bytes>, Status>>;
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let (services, method) = (Arc::clone(&self.services), self.method);
@@ -132,7 +130,7 @@ impl UnaryService<Bytes> for UnaryHandler {
                         IncomingRequest::begin(request.extensions(), audit, audit_path).await;
                     }
                     let answer = serve(&services.pipeline.instance, request.into_inner(), remote);
-                    let mut response = tonic::Response::new(answer.await?);
+                    let mut response = tonic::Response::new(answer.await?.into_bytes());
                     response.disable_compression();
                     return Ok(response);
                 }
@@ -142,7 +140,7 @@ impl UnaryService<Bytes> for UnaryHandler {
                     result
                         .iter_mut()
                         .for_each(tonic::Response::disable_compression);
-                    return result.map(attach_wrap_info);
+                    return Ok(attach_wrap_info(result?).map(CallResponse::into_bytes));
                 }
                 Err(request) => request,
             };
@@ -159,7 +157,7 @@ impl UnaryService<Bytes> for UnaryHandler {
             if !is_list {
                 answer.disable_compression();
             }
-            Ok(attach_wrap_info(answer))
+            Ok(attach_wrap_info(answer).map(CallResponse::into_bytes))
         })
     }
 }

@@ -1,5 +1,5 @@
-//! A pass-through gRPC codec. Each operation decodes its own request, and responses are encoded
-//! only once.
+//! A pass-through gRPC codec. Callers encode and decode messages themselves, so that the transport
+//! code is compiled once for all methods.
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::{
@@ -7,13 +7,12 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-use crate::pipeline::CallResponse;
+/// Sends and receives messages as raw bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct BytesCodec;
 
-/// Decodes requests as raw bytes and encodes pipeline responses.
-pub struct PassthroughCodec;
-
-impl Codec for PassthroughCodec {
-    type Encode = CallResponse;
+impl Codec for BytesCodec {
+    type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
     type Decoder = Self;
@@ -27,17 +26,17 @@ impl Codec for PassthroughCodec {
     }
 }
 
-impl Encoder for PassthroughCodec {
-    type Item = CallResponse;
+impl Encoder for BytesCodec {
+    type Item = Bytes;
     type Error = Status;
 
-    fn encode(&mut self, response: CallResponse, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        to.put(response.into_bytes());
+    fn encode(&mut self, message: Bytes, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        to.put(message);
         Ok(())
     }
 }
 
-impl Decoder for PassthroughCodec {
+impl Decoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
