@@ -2,7 +2,9 @@
 //! these tables and those of the other stanzas, which are listed here.
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnlessFalse};
-use tenure_edge::config::keys::{KeyTable, PATH, TEXT, UnsupportedKeys, ValueType, key, no, none};
+use tenure_edge::config::keys::{
+    KeyTable, LOG_FORMAT, LOG_LEVEL, PATH, TEXT, UnsupportedKeys, ValueType, key, no, none,
+};
 
 use crate::{auth, proxy, sink, template};
 
@@ -96,18 +98,8 @@ pub const TOP: KeyTable = KeyTable {
             no,
             "Exit once the token is written to every sink and every template is rendered.",
         ),
-        key(
-            "log_level",
-            ValueType::Text("`trace`, `debug`, `info`, `warn` or `error`"),
-            || "info".into(),
-            "Log level. Logs go to standard error.",
-        ),
-        key(
-            "log_format",
-            ValueType::Text("`standard` or `json`"),
-            || "standard".into(),
-            "Log format: human-readable text, or one JSON object per line.",
-        ),
+        LOG_LEVEL,
+        LOG_FORMAT,
     ],
     unsupported: FOREIGN_TOP_KEYS,
 };

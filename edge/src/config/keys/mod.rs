@@ -154,3 +154,19 @@ pub const REQUEST_DURATION: ValueType = ValueType::Duration(
     SECOND,
     Duration::from_millis(limits::REQUEST_DURATION_CEILING_MS),
 );
+
+/// The `log_level` key of the server and the agent.
+pub const LOG_LEVEL: ConfigKey = key(
+    "log_level",
+    ValueType::Text("`trace`, `debug`, `info`, `warn` or `error`"),
+    || "info".into(),
+    "Log verbosity. Logs are written to standard error.",
+);
+
+/// The `log_format` key of the server and the agent.
+pub const LOG_FORMAT: ConfigKey = key(
+    "log_format",
+    ValueType::Text("`standard` or `json`"),
+    || "standard".into(),
+    "Log format: human-readable text, or one JSON object per line.",
+);

@@ -3,8 +3,8 @@
 use tenure_edge::config::defaults::SECOND;
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    KeyTable, REQUEST_DURATION, TEXT, URL, UnsupportedKeys, ValueType, duration, key, needed, no,
-    none,
+    KeyTable, LOG_FORMAT, LOG_LEVEL, REQUEST_DURATION, TEXT, URL, UnsupportedKeys, ValueType,
+    duration, key, needed, no, none,
 };
 use tenure_edge::limits::EdgeLimits;
 
@@ -102,18 +102,8 @@ pub const TOP: KeyTable = KeyTable {
             || duration(EdgeLimits::default().request_duration_max),
             "Default `max_request_duration` for listeners that do not set it.",
         ),
-        key(
-            "log_level",
-            ValueType::Text("`trace`, `debug`, `info`, `warn` or `error`"),
-            || "info".into(),
-            "Log verbosity. Logs are written to standard error.",
-        ),
-        key(
-            "log_format",
-            ValueType::Text("`standard` or `json`"),
-            || "standard".into(),
-            "Log format: human-readable text, or one JSON object per line.",
-        ),
+        LOG_LEVEL,
+        LOG_FORMAT,
     ],
     unsupported: FOREIGN_TOP_KEYS,
 };
