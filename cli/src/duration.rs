@@ -2,56 +2,20 @@
 
 use std::time::Duration;
 
+use tenure_core::types::duration::{DurationError, parse_seconds};
+
 /// The largest protobuf `Duration`, in seconds (about 10,000 years).
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
-/// Parses a number of seconds, or numbers with the units d, h, m and s.
+/// Parses a duration that is a whole number of seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let invalid =
-        || format!("invalid duration {text:?}: use 90 (seconds), 60s, 20m, 10h, 10d or 1h30m");
-    if text.starts_with('-') {
-        return Err(format!("invalid duration {text:?}: must not be negative"));
-    }
-    let mut total: u64 = 0;
-    let mut number: Option<u64> = None;
-    let mut units = 0;
-    for letter in text.chars() {
-        let too_long =
-            || format!("invalid duration {text:?}: must be at most 315576000000 seconds");
-        if let Some(digit) = letter.to_digit(10) {
-            let next = number
-                .unwrap_or(0)
-                .checked_mul(10)
-                .and_then(|value| value.checked_add(u64::from(digit)));
-            number = Some(next.ok_or_else(too_long)?);
-            continue;
-        }
-        let seconds = match letter {
-            'd' => 86_400,
-            'h' => 3_600,
-            'm' => 60,
-            's' => 1,
-            _ => return Err(invalid()),
-        };
-        let value = number.take().ok_or_else(invalid)?;
-        total = value
-            .checked_mul(seconds)
-            .and_then(|part| total.checked_add(part))
-            .ok_or_else(too_long)?;
-        units += 1;
-    }
-    match (number, units) {
-        // A bare number is seconds. A trailing number without a unit (`1h30`) is invalid.
-        (Some(seconds), 0) => total = seconds,
-        (None, 1..) => {}
-        _ => return Err(invalid()),
-    }
-    if total > DURATION_SECONDS_MAX {
-        return Err(format!(
-            "invalid duration {text:?}: must be at most 315576000000 seconds"
-        ));
-    }
-    Ok(Duration::from_secs(total))
+    let problem = match parse_seconds(text, DURATION_SECONDS_MAX) {
+        Ok(seconds) => return Ok(Duration::from_secs(seconds)),
+        Err(DurationError::Negative) => "must not be negative",
+        Err(DurationError::TooLong) => "must be at most 315576000000 seconds",
+        Err(DurationError::Malformed) => "use 90 (seconds), 60s, 20m, 10h, 10d or 1h30m",
+    };
+    Err(format!("invalid duration {text:?}: {problem}"))
 }
 
 /// Returns a duration flag in seconds, or `None` if it is omitted or 0.
@@ -91,6 +55,8 @@ mod tests {
             ("10h", 36_000),
             ("10d", 864_000),
             ("1h30m", 5_400),
+            ("1.5h", 5_400),
+            ("60000ms", 60),
             ("1d2h3m4s", 93_784),
             ("315576000000", DURATION_SECONDS_MAX),
         ] {
@@ -106,7 +72,7 @@ mod tests {
             "10x",
             "-5s",
             "1h30",
-            "1.5h",
+            "1.5s",
             " 1h",
             "1h ",
             "10 h",

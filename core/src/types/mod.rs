@@ -3,6 +3,7 @@
 
 mod cidr;
 mod display_name;
+pub mod duration;
 mod lease_id;
 pub mod limits;
 mod meta;

@@ -2,7 +2,10 @@
 
 use std::{fmt, str::FromStr};
 
-use super::limits::{TTL_SECONDS_MAX, TTL_TEXT_BYTES_MAX};
+use super::{
+    duration::{self, DurationError},
+    limits::{TTL_SECONDS_MAX, TTL_TEXT_BYTES_MAX},
+};
 
 /// A point in cluster time, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -62,7 +65,7 @@ pub enum TtlError {
     /// The duration exceeds [`TTL_SECONDS_MAX`].
     #[error("a duration must not exceed {TTL_SECONDS_MAX} seconds")]
     TooLong,
-    /// The syntax is invalid.
+    /// The syntax is invalid, or the duration is not a whole number of seconds.
     #[error(
         "invalid duration; use seconds (90) or whole numbers with units (60s, 20m, 1h30m, 10d)"
     )]
@@ -110,45 +113,16 @@ impl Ttl {
 impl FromStr for Ttl {
     type Err = TtlError;
 
-    /// Parses plain seconds, or whole numbers with the units d, h, m and s.
+    /// Parses a whole number of seconds, such as `90`, `1h30m` or `1.5h`.
     fn from_str(text: &str) -> Result<Self, TtlError> {
-        if text.starts_with('-') {
-            return Err(TtlError::Negative);
-        }
-        if text.is_empty() || text.len() > TTL_TEXT_BYTES_MAX {
+        if text.len() > TTL_TEXT_BYTES_MAX {
             return Err(TtlError::Malformed);
         }
-        let mut total: u64 = 0;
-        let mut number: Option<u64> = None;
-        for byte in text.bytes() {
-            if byte.is_ascii_digit() {
-                let digit = u64::from(byte - b'0');
-                let next = number
-                    .unwrap_or(0)
-                    .checked_mul(10)
-                    .and_then(|n| n.checked_add(digit));
-                number = Some(next.ok_or(TtlError::TooLong)?);
-                continue;
-            }
-            let unit = match byte {
-                b'd' => 86_400,
-                b'h' => 3600,
-                b'm' => 60,
-                b's' => 1,
-                _ => return Err(TtlError::Malformed),
-            };
-            let part = number.take().ok_or(TtlError::Malformed)?.checked_mul(unit);
-            total = part
-                .and_then(|part| total.checked_add(part))
-                .ok_or(TtlError::TooLong)?;
-        }
-        match number {
-            None => Self::from_seconds(total),
-            // A number without a unit must be the whole string: "90" is valid, "1h90" is not.
-            Some(seconds) if text.bytes().all(|b| b.is_ascii_digit()) => {
-                Self::from_seconds(seconds)
-            }
-            Some(_) => Err(TtlError::Malformed),
+        match duration::parse_seconds(text, TTL_SECONDS_MAX) {
+            Ok(seconds) => Ok(Self(seconds)),
+            Err(DurationError::Negative) => Err(TtlError::Negative),
+            Err(DurationError::TooLong) => Err(TtlError::TooLong),
+            Err(DurationError::Malformed) => Err(TtlError::Malformed),
         }
     }
 }
@@ -268,6 +242,7 @@ mod tests {
         assert_eq!(seconds("10h"), Ok(36_000));
         assert_eq!(seconds("10d"), Ok(864_000));
         assert_eq!(seconds("1h30m"), Ok(5400));
+        assert_eq!(seconds("1.5h"), Ok(5400));
         assert_eq!(seconds("0"), Ok(0));
         assert_eq!(seconds("9223372036"), Ok(TTL_SECONDS_MAX));
     }
@@ -286,7 +261,7 @@ mod tests {
             assert_eq!(seconds(text), Err(TtlError::TooLong), "{text}");
         }
         for text in [
-            "", " 1", "1 ", "h", "1x", "1h90", "1.5h", "1H", "+1", "٣", "1hh", "0x10", "1e3",
+            "", " 1", "1 ", "h", "1x", "1h90", "1.5s", "1H", "+1", "٣", "1hh", "0x10", "1e3",
             "forever",
         ] {
             assert_eq!(seconds(text), Err(TtlError::Malformed), "{text}");

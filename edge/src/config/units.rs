@@ -5,8 +5,10 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use tenure_core::types::duration::{self, DurationError};
+
 /// The maximum duration of any setting: 100 years.
-const DURATION_MAX_SECONDS: u64 = 100 * 366 * 24 * 3600;
+const DURATION_MAX: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 /// The maximum length of a node name.
 const NODE_NAME_BYTES_MAX: usize = 128;
 /// The maximum length of a DNS host name.
@@ -19,58 +21,13 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     if text.is_empty() {
         return Err("must not be empty; use a duration such as 90, 60s, 20m, 10h or 10d".into());
     }
-    if text.starts_with('-') {
-        return Err("must not be negative".into());
-    }
-    let nanos = match text.parse::<u64>() {
-        Ok(seconds) => u128::from(seconds) * 1_000_000_000,
-        Err(_) => sum_of_parts(text)?,
-    };
-    if nanos > u128::from(DURATION_MAX_SECONDS) * 1_000_000_000 {
-        return Err("must not exceed 100 years".into());
-    }
-    let seconds = (nanos / 1_000_000_000) as u64;
-    Ok(Duration::new(seconds, (nanos % 1_000_000_000) as u32))
-}
-
-fn sum_of_parts(text: &str) -> Result<u128, String> {
-    let invalid = || format!("{text:?} is not a duration such as 90, 60s, 20m, 10h or 10d");
-    let mut rest = text;
-    let mut total: u128 = 0;
-    while !rest.is_empty() {
-        let digits = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(invalid)?;
-        let (number, tail) = rest.split_at(digits);
-        let unit_end = tail
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit_end);
-        let unit_nanos: u128 = match unit {
-            "ns" => 1,
-            "us" | "µs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60 * 1_000_000_000,
-            "h" => 3_600 * 1_000_000_000,
-            "d" => 86_400 * 1_000_000_000,
-            _ => return Err(invalid()),
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        // Twelve digits cannot overflow in any unit, and allow values far above the maximum.
-        if whole.is_empty() || whole.len() > 12 || fraction.len() > 9 || number.ends_with('.') {
-            return Err(invalid());
+    duration::parse(text, DURATION_MAX).map_err(|error| match error {
+        DurationError::Negative => "must not be negative".into(),
+        DurationError::TooLong => "must not exceed 100 years".into(),
+        DurationError::Malformed => {
+            format!("{text:?} is not a duration such as 90, 60s, 20m, 10h or 10d")
         }
-        let whole: u128 = whole.parse().map_err(|_| invalid())?;
-        total += whole * unit_nanos;
-        if !fraction.is_empty() {
-            let scale = 10u128.pow(fraction.len() as u32);
-            let fraction: u128 = fraction.parse().map_err(|_| invalid())?;
-            total += fraction * unit_nanos / scale;
-        }
-        rest = tail;
-    }
-    Ok(total)
+    })
 }
 
 /// Parses a listen address: `IP:port`, `[IPv6]:port`, `localhost:port`, or `:port` for all

@@ -313,7 +313,7 @@ mod tests {
             [parse_ttl(""), parse_ttl("0"), parse_ttl("0s")],
             [Ok(None), Ok(None), Ok(None)]
         );
-        for invalid in ["soon", "-5s", "-1", "1.5h"] {
+        for invalid in ["soon", "-5s", "-1", "1.5s"] {
             assert_eq!(parse_ttl(invalid), Err("INVALID_ARGUMENT"), "{invalid}");
         }
     }
