@@ -1,61 +1,38 @@
 //! Formats UTC times with Go layout strings, such as `2006-01-02T15:04:05Z07:00`. Used by username
 //! templates and agent templates.
 
+use time::UtcDateTime;
+
 use crate::types::UnixMillis;
 
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
-const DAYS: [&str; 7] = [
-    "Thursday",
-    "Friday",
-    "Saturday",
-    "Sunday",
-    "Monday",
-    "Tuesday",
-    "Wednesday",
-];
-const DAY_MS: u64 = 24 * 3_600_000;
-
 /// A layout element and the function that formats it.
-type LayoutElement = (&'static str, fn(&Time) -> String);
+type LayoutElement = (&'static str, fn(UtcDateTime) -> String);
 
 /// The supported layout elements. The first match wins.
 const ELEMENTS: [LayoutElement; 41] = [
-    ("January", |time| time.month_name().to_owned()),
-    ("Jan", |time| abbreviate(time.month_name())),
-    ("Monday", |time| time.day_name().to_owned()),
-    ("Mon", |time| abbreviate(time.day_name())),
+    ("January", |time| time.month().to_string()),
+    ("Jan", |time| abbreviate(&time.month().to_string())),
+    ("Monday", |time| time.weekday().to_string()),
+    ("Mon", |time| abbreviate(&time.weekday().to_string())),
     ("MST", |_| "UTC".to_owned()),
-    ("2006", |time| format!("{:04}", time.year)),
-    ("__2", |time| format!("{:3}", time.day_of_year)),
-    ("_2", |time| format!("{:2}", time.day)),
-    ("002", |time| format!("{:03}", time.day_of_year)),
-    ("01", |time| format!("{:02}", time.month)),
-    ("02", |time| format!("{:02}", time.day)),
-    ("03", |time| format!("{:02}", time.hour12())),
-    ("04", |time| format!("{:02}", time.minute)),
-    ("05", |time| format!("{:02}", time.second)),
-    ("06", |time| format!("{:02}", time.year % 100)),
-    ("15", |time| format!("{:02}", time.hour)),
-    ("1", |time| time.month.to_string()),
-    ("2", |time| time.day.to_string()),
-    ("3", |time| time.hour12().to_string()),
-    ("4", |time| time.minute.to_string()),
-    ("5", |time| time.second.to_string()),
-    ("PM", |time| time.meridiem("AM", "PM")),
-    ("pm", |time| time.meridiem("am", "pm")),
+    ("2006", |time| format!("{:04}", time.year())),
+    ("__2", |time| format!("{:3}", time.ordinal())),
+    ("_2", |time| format!("{:2}", time.day())),
+    ("002", |time| format!("{:03}", time.ordinal())),
+    ("01", |time| format!("{:02}", u8::from(time.month()))),
+    ("02", |time| format!("{:02}", time.day())),
+    ("03", |time| format!("{:02}", hour12(time))),
+    ("04", |time| format!("{:02}", time.minute())),
+    ("05", |time| format!("{:02}", time.second())),
+    ("06", |time| format!("{:02}", time.year() % 100)),
+    ("15", |time| format!("{:02}", time.hour())),
+    ("1", |time| u8::from(time.month()).to_string()),
+    ("2", |time| time.day().to_string()),
+    ("3", |time| hour12(time).to_string()),
+    ("4", |time| time.minute().to_string()),
+    ("5", |time| time.second().to_string()),
+    ("PM", |time| meridiem(time, "AM", "PM")),
+    ("pm", |time| meridiem(time, "am", "pm")),
     ("-07:00:00", |_| "+00:00:00".to_owned()),
     ("-070000", |_| "+000000".to_owned()),
     ("-07:00", |_| "+00:00".to_owned()),
@@ -66,37 +43,29 @@ const ELEMENTS: [LayoutElement; 41] = [
     ("Z07:00", |_| "Z".to_owned()),
     ("Z0700", |_| "Z".to_owned()),
     ("Z07", |_| "Z".to_owned()),
-    (".000000000", |time| format!(".{:03}000000", time.millis)),
-    (".000000", |time| format!(".{:03}000", time.millis)),
-    (".000", |time| format!(".{:03}", time.millis)),
-    (".00", |time| format!(".{:02}", time.millis / 10)),
-    (".0", |time| format!(".{}", time.millis / 100)),
-    (".999999999", |time| time.fraction()),
-    (".999999", |time| time.fraction()),
-    (".999", |time| time.fraction()),
+    (".000000000", |time| {
+        format!(".{:03}000000", time.millisecond())
+    }),
+    (".000000", |time| format!(".{:03}000", time.millisecond())),
+    (".000", |time| format!(".{:03}", time.millisecond())),
+    (".00", |time| format!(".{:02}", time.millisecond() / 10)),
+    (".0", |time| format!(".{}", time.millisecond() / 100)),
+    (".999999999", fraction),
+    (".999999", fraction),
+    (".999", fraction),
 ];
 
-/// A UTC time split into calendar fields.
-struct Time {
-    year: u64,
-    month: u64,
-    day: u64,
-    day_of_year: u64,
-    day_of_week: usize,
-    hour: u64,
-    minute: u64,
-    second: u64,
-    millis: u64,
-}
-
-/// Formats `at` according to the Go layout string `layout`.
+/// Formats `at` according to the Go layout string `layout`. Times after the year 9999 are
+/// clamped.
 pub fn format(at: UnixMillis, layout: &str) -> String {
-    let (time, mut text, mut rest) = (Time::from_unix(at), String::new(), layout);
+    let nanos = i128::from(at.get()) * 1_000_000;
+    let time = UtcDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(UtcDateTime::MAX);
+    let (mut text, mut rest) = (String::new(), layout);
     while let Some(first) = rest.chars().next() {
         let element = ELEMENTS
             .iter()
             .find(|(element, _)| starts_with_element(element, rest));
-        let matched = element.map(|(element, write)| (element.len(), write(&time)));
+        let matched = element.map(|(element, write)| (element.len(), write(time)));
         let (length, formatted) = matched.unwrap_or_else(|| (first.len_utf8(), first.to_string()));
         text.push_str(&formatted);
         rest = rest.get(length..).unwrap_or_default();
@@ -123,78 +92,24 @@ fn abbreviate(name: &str) -> String {
     name.chars().take(3).collect()
 }
 
-impl Time {
-    fn from_unix(at: UnixMillis) -> Self {
-        let (mut days, ms_of_day) = (at.get() / DAY_MS, at.get() % DAY_MS);
-        let day_of_week = usize::try_from(days % 7).unwrap_or_default();
-        let mut year = 1970;
-        while days >= days_in_year(year) {
-            days -= days_in_year(year);
-            year += 1;
-        }
-        let day_of_year = days + 1;
-        let mut month = 1;
-        while days >= days_in_month(year, month) {
-            days -= days_in_month(year, month);
-            month += 1;
-        }
-        Self {
-            year,
-            month,
-            day: days + 1,
-            day_of_year,
-            day_of_week,
-            hour: ms_of_day / 3_600_000,
-            minute: ms_of_day / 60_000 % 60,
-            second: ms_of_day / 1_000 % 60,
-            millis: ms_of_day % 1_000,
-        }
-    }
-
-    fn month_name(&self) -> &'static str {
-        let index = usize::try_from(self.month - 1).unwrap_or_default();
-        MONTHS.get(index).copied().unwrap_or_default()
-    }
-
-    fn day_name(&self) -> &'static str {
-        DAYS.get(self.day_of_week).copied().unwrap_or_default()
-    }
-
-    fn hour12(&self) -> u64 {
-        match self.hour % 12 {
-            0 => 12,
-            hour => hour,
-        }
-    }
-
-    fn meridiem(&self, am: &str, pm: &str) -> String {
-        match self.hour < 12 {
-            true => am.to_owned(),
-            false => pm.to_owned(),
-        }
-    }
-
-    /// Returns the fractional seconds without trailing zeros.
-    fn fraction(&self) -> String {
-        let text = format!(".{:03}", self.millis);
-        text.trim_end_matches('0').trim_end_matches('.').to_owned()
+fn hour12(time: UtcDateTime) -> u8 {
+    match time.hour() % 12 {
+        0 => 12,
+        hour => hour,
     }
 }
 
-fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-fn days_in_year(year: u64) -> u64 {
-    365 + u64::from(is_leap(year))
-}
-
-fn days_in_month(year: u64, month: u64) -> u64 {
-    match month {
-        2 => 28 + u64::from(is_leap(year)),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
+fn meridiem(time: UtcDateTime, am: &str, pm: &str) -> String {
+    match time.hour() < 12 {
+        true => am.to_owned(),
+        false => pm.to_owned(),
     }
+}
+
+/// Returns the fractional seconds without trailing zeros.
+fn fraction(time: UtcDateTime) -> String {
+    let text = format!(".{:03}", time.millisecond());
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 #[cfg(test)]
@@ -234,5 +149,13 @@ mod tests {
         ] {
             assert_eq!(format(UnixMillis::new(at), layout), expected, "{layout}");
         }
+    }
+
+    #[test]
+    fn distant_times_are_clamped() {
+        assert_eq!(
+            format(UnixMillis::new(u64::MAX), "01-02 15:04"),
+            "12-31 23:59"
+        );
     }
 }
