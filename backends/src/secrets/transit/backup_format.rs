@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::{
     decimal,
-    der::{elements, inner_key, pem},
+    der::{inner_key, integers, pem},
     key::{Key, Version},
     key_type::{Curve, KeyType},
     material::{Material, SecretBytes},
@@ -114,7 +114,7 @@ fn entry(key_type: KeyType, convergent: bool, version: &Version) -> Option<Zeroi
             )
         }
         (_, Some(_)) => {
-            let numbers = elements(inner_key(private)?)?;
+            let numbers = integers(inner_key(private)?)?;
             let numbers: Vec<_> = numbers.into_iter().map(decimal::format).collect();
             let [_, n, e, d, p, q, dp, dq, qinv] = numbers.as_slice() else {
                 return None;

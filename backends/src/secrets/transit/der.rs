@@ -1,52 +1,31 @@
-//! Minimal DER parsing and PEM encoding.
+//! Reads DER private keys and writes PEM. Parsing borrows from its input and never copies a key.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use der::{
+    Decode,
+    asn1::{AnyRef, OctetStringRef, UintRef},
+};
+use pem::{EncodeConfig, LineEnding, Pem};
+use zeroize::Zeroize;
 
-/// The line length of PEM.
-const LINE_CHARS: usize = 64;
-
-/// Returns the first element's contents and the remaining input.
-fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (_, rest) = der.split_first()?;
-    let (first, rest) = rest.split_first()?;
-    let (length, rest) = match usize::from(*first) {
-        length @ 0..0x80 => (length, rest),
-        count => {
-            let (length, rest) = rest.split_at_checked(count - 0x80)?;
-            let add = |sum: usize, byte: &u8| Some(sum.checked_mul(256)? + usize::from(*byte));
-            (length.iter().try_fold(0, add)?, rest)
-        }
-    };
-    rest.split_at_checked(length)
-}
-
-/// Returns the contents of each element of a sequence.
-pub(super) fn elements(der: &[u8]) -> Option<Vec<&[u8]>> {
-    let (mut rest, _) = element(der)?;
-    let mut elements = Vec::new();
-    while !rest.is_empty() {
-        let (content, tail) = element(rest)?;
-        elements.push(content);
-        rest = tail;
-    }
-    Some(elements)
+/// Returns the big-endian bytes of each number in a sequence of unsigned integers.
+pub(super) fn integers(der: &[u8]) -> Option<Vec<&[u8]>> {
+    let integers = Vec::<UintRef<'_>>::from_der(der).ok()?;
+    Some(integers.iter().map(UintRef::as_bytes).collect())
 }
 
 /// Returns the algorithm-specific private key inside a PKCS#8 structure.
 pub(super) fn inner_key(pkcs8: &[u8]) -> Option<&[u8]> {
-    elements(pkcs8)?.get(2).copied()
+    // The key follows the version and the algorithm.
+    let fields = Vec::<AnyRef<'_>>::from_der(pkcs8).ok()?;
+    let key: OctetStringRef<'_> = fields.get(2)?.decode_as().ok()?;
+    Some(key.as_bytes())
 }
 
 /// Encodes DER as PEM with the given label, formatted as OpenSSL does.
 pub(super) fn pem(label: &str, der: &[u8]) -> String {
-    let text = STANDARD.encode(der);
-    let mut out = format!("-----BEGIN {label}-----\n");
-    for (at, char) in text.chars().enumerate() {
-        if at > 0 && at % LINE_CHARS == 0 {
-            out.push('\n');
-        }
-        out.push(char);
-    }
-    out.push_str(&format!("\n-----END {label}-----\n"));
-    out
+    let block = Pem::new(label, der);
+    let text = pem::encode_config(&block, EncodeConfig::new().set_line_ending(LineEnding::LF));
+    // The block holds a copy of the input, which may be a private key.
+    block.into_contents().zeroize();
+    text
 }
