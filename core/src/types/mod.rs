@@ -4,6 +4,7 @@
 mod cidr;
 mod cluster_version;
 mod display_name;
+pub mod duration;
 mod lease_id;
 pub mod limits;
 mod meta;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{HttpRequest, Operation};
+use super::request::{HttpRequest, Operation};
 use crate::failure::Failure;
 
 /// The paths that require `sudo`. A trailing slash matches every path under it.
