@@ -25,6 +25,10 @@ impl UnixMillis {
         if is_leap_second {
             text.replace_range(SECOND, "59");
         }
+        // Stored policies may spell a positive offset as `Z01:00`, which earlier releases accepted.
+        if let Some(zone) = text.find(['Z', 'z']).filter(|zone| zone + 1 < text.len()) {
+            text.replace_range(zone..=zone, "+");
+        }
         let at = OffsetDateTime::parse(&text, &Rfc3339).ok()?;
         let seconds = at.unix_timestamp() + i64::from(is_leap_second);
         let millis = seconds * 1000 + i64::from(at.millisecond());
@@ -50,6 +54,7 @@ mod tests {
             ("9999-12-31T23:59:60-23:59", Some(253_402_387_140_000)),
             ("1970-01-01T00:00:60.25z", Some(60_250)),
             ("1970-01-01T00:00:00.9999999999Z", Some(999)),
+            ("1970-01-01T02:00:00Z01:00", Some(3_600_000)),
             ("1970-01-01T00:00:61Z", None),
             ("2001-01-01 00:00:00Z", None),
             ("2001-01-01T00:00:00+24:00", None),
