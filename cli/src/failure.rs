@@ -60,6 +60,15 @@ impl Failure {
         Self { code, message }.with_hint(error)
     }
 
+    /// Like [`Self::call`], and names the request's path. Anything after `=` is omitted: if the
+    /// user forgot the path, the first `key=value` argument is taken for it.
+    pub(crate) fn call_at(action: &str, path: &str, error: &Error) -> Self {
+        match path.split_once('=') {
+            Some((start, _)) => Self::call(&format!("{action} {start}=..."), error),
+            None => Self::call(&format!("{action} {path}"), error),
+        }
+    }
+
     /// Appends a troubleshooting hint for `error`, if there is one.
     pub(crate) fn with_hint(self, error: &Error) -> Self {
         match hint::for_error(error) {

@@ -40,6 +40,26 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
              quorum or too many nodes are sealed. Run `tenure status` on each node, then start \
              and unseal the missing ones.",
         ),
+        _ if error.reason() == Some("SEALED") => Some(
+            "Run `tenure operator unseal` once for each required key share. With auto-unseal, \
+             check the node's log for the seal provider's error.",
+        ),
+        _ if error.reason() == Some("NOT_INITIALIZED") => Some(
+            "To create a new cluster, run `tenure operator init` on one node only. To join an \
+             existing cluster, set retry_join in this node's configuration and run `tenure \
+             operator unseal`.",
+        ),
+        _ if error.reason() == Some("MOUNT_NOT_FOUND") => {
+            Some("Run `tenure secrets list` or `tenure auth list` to see the mounted paths.")
+        }
+        _ if error.reason() == Some("PERMISSION_DENIED") && !is_failed_login(error) => Some(
+            "Run `tenure token capabilities -explain PATH` to see which policy rules apply to \
+             your token.",
+        ),
+        _ if error.reason() == Some("KEYRING_MISMATCH") => Some(
+            "To restore it anyway, add -force. Make sure that you have the key shares and a \
+             token from the time the snapshot was saved.",
+        ),
         (_, Code::DeadlineExceeded) => Some(
             "The server did not respond in time. It may be overloaded, or the cluster may have \
              lost quorum. Run `tenure status` and check the HA Mode and Problem rows.",
@@ -50,6 +70,12 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
         ),
         _ => None,
     }
+}
+
+/// Returns whether a login was denied. That has the same reason as a denial by a policy.
+fn is_failed_login(error: &Error) -> bool {
+    let fragments = ["login denied", "failed logins"];
+    fragments.iter().any(|text| error.message().contains(text))
 }
 
 /// Returns a hint if a connection without TLS was established and then broke. A TLS listener

@@ -79,6 +79,7 @@ Environment (the TENURE_ form takes precedence; an empty variable counts as unse
   TENURE_CLIENT_KEY, VAULT_CLIENT_KEY            Same as -client-key
   TENURE_TLS_SERVER_NAME, VAULT_TLS_SERVER_NAME  Same as -tls-server-name
   TENURE_FORMAT, VAULT_FORMAT                    Same as -format
+  TENURE_WRAP_TTL, VAULT_WRAP_TTL                Same as -wrap-ttl
 
 If neither token variable is set, the token is read from ~/.tenure-token, which `tenure login`
 writes, and then from ~/.vault-token.";

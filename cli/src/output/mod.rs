@@ -120,7 +120,13 @@ impl OutputArgs {
     ) -> Result<Zeroizing<String>, Failure> {
         if let Some(name) = &self.field {
             let value = report.fields.find(name).ok_or_else(|| {
-                Failure::local(format!("Error: no field {name:?} in the response"))
+                let available = match report.fields.names().as_slice() {
+                    [] => "it has no fields".to_owned(),
+                    names => format!("available fields: {}", names.join(", ").escape_debug()),
+                };
+                Failure::local(format!(
+                    "Error: no field {name:?} in the response; {available}"
+                ))
             })?;
             let mut text = Zeroizing::new(match format {
                 Format::Table => value.plain(),
@@ -162,17 +168,28 @@ pub(crate) struct Report<D, F = serde_json::Map<String, Value>> {
 pub(crate) trait FieldLookup {
     /// Returns the value of the field.
     fn find(&self, name: &str) -> Option<ExactJson>;
+
+    /// Returns the names of all fields.
+    fn names(&self) -> Vec<&str>;
 }
 
 impl FieldLookup for serde_json::Map<String, Value> {
     fn find(&self, name: &str) -> Option<ExactJson> {
         self.get(name).map(ExactJson::from)
     }
+
+    fn names(&self) -> Vec<&str> {
+        self.keys().map(String::as_str).collect()
+    }
 }
 
 impl FieldLookup for Fields {
     fn find(&self, name: &str) -> Option<ExactJson> {
         self.get(name).cloned()
+    }
+
+    fn names(&self) -> Vec<&str> {
+        self.0.iter().map(|(name, _)| name.as_str()).collect()
     }
 }
 
@@ -267,6 +284,9 @@ mod tests {
             .render(&report(), Format::Table, false)
             .unwrap_err();
         assert_eq!(failure.code(), 1);
+        let message = failure.message().unwrap();
+        assert!(message.contains("available fields: ") && message.contains("policies"));
+        assert!(!message.contains("hvs.x"), "{message}");
     }
 
     #[test]

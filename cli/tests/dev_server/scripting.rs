@@ -84,6 +84,19 @@ fn kv_patch_rw_works_without_the_patch_capability() {
 }
 
 #[test]
+fn errors_name_the_path_and_the_next_step() {
+    let server = DevServer::start();
+    server.fails("tenure kv get nowhere/app", 2, "accessing nowhere/app: ");
+    server.fails("tenure kv get nowhere/app", 2, "`tenure secrets list`");
+    server.fails("tenure kv put a=canary b=2", 2, "accessing a=...: ");
+    server.fails("tenure lease revoke database/creds", 2, "add -prefix");
+    let token = server.token_with(r#"path "secret/data/s" { capabilities = ["read"] }"#);
+    let denied = format!("TENURE_TOKEN={token} tenure kv get secret/other");
+    server.fails(&denied, 2, "Error reading secret/data/other: ");
+    server.fails(&denied, 2, "tenure token capabilities -explain");
+}
+
+#[test]
 fn token_revoke_by_path_revokes_only_tokens_from_that_path() {
     let server = DevServer::start();
     server.run(

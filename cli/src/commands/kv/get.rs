@@ -80,7 +80,7 @@ pub(super) async fn read(
         .client
         .read(&location.path("data"), parameters.as_bytes())
         .await
-        .map_err(|error| Failure::call("reading", &error))?;
+        .map_err(|error| Failure::call_at("reading", &location.path("data"), &error))?;
     Ok((read.data, read.deleted))
 }
 

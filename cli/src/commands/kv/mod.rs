@@ -100,7 +100,7 @@ impl PathArgs {
             .without_wrapping()
             .get_mount(&full_path)
             .await
-            .map_err(|error| Failure::call("looking up the mount", &error))?;
+            .map_err(|error| Failure::call_at("accessing", &full_path, &error))?;
         let mount = found.path.trim_end_matches('/');
         let name = full_path.strip_prefix(mount).unwrap_or(&full_path);
         Ok(SecretLocation {
@@ -148,7 +148,7 @@ impl SecretLocation {
             request_id: new_request_id(),
         };
         let written = self.client.write(request).await;
-        written.map_err(|error| Failure::call("writing", &error))
+        written.map_err(|error| Failure::call_at("writing", &self.path(part), &error))
     }
 
     async fn patch(&self, part: &str, data: &str) -> Result<proto::PatchResponse, Failure> {
@@ -158,12 +158,12 @@ impl SecretLocation {
             request_id: new_request_id(),
         };
         let patched = self.client.patch(request).await;
-        patched.map_err(|error| Failure::call("patching", &error))
+        patched.map_err(|error| Failure::call_at("patching", &self.path(part), &error))
     }
 
     async fn delete(&self, part: &str) -> Result<proto::DeleteResponse, Failure> {
         let deleted = self.client.delete(&self.path(part)).await;
-        deleted.map_err(|error| Failure::call("deleting", &error))
+        deleted.map_err(|error| Failure::call_at("deleting", &self.path(part), &error))
     }
 }
 

@@ -40,7 +40,13 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     let target = trim_slashes(&args.id);
     if !args.prefix {
         let revoked = progress::wait("Revoking lease", client.revoke_lease(target)).await;
-        revoked.map_err(|error| Failure::call("revoking lease", &error))?;
+        revoked.map_err(|error| {
+            let failure = Failure::call("revoking lease", &error);
+            match error.message().contains("invalid lease ID") {
+                true => failure.with_note("To revoke all leases under a path, add -prefix."),
+                false => failure,
+            }
+        })?;
         context.console.line("Success! Revoked lease")?;
         return Ok(code::OK);
     }

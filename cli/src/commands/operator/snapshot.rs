@@ -229,6 +229,13 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
          deletes users and rotates passwords there. Revoking leases and disabling mounts \
          deletes such users even while expiration is held.",
     );
+    if args.force {
+        context.console.error(
+            "If the snapshot uses other keys, the nodes may have sealed themselves. Check each \
+             with `tenure status`, and unseal it with the snapshot's key shares. Then use a \
+             token from the snapshot: other tokens no longer exist.",
+        );
+    }
     Ok(())
 }
 
