@@ -26,7 +26,7 @@ use crate::{
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The delay after the cluster has rejected a join.
 const RETRY_AFTER_REJECTION: Duration = Duration::from_secs(5);
-/// The interval at which the same rejection is logged again.
+/// The interval at which the same rejection, or the wait for a cluster, is logged again.
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for requesting the leader's peer address from a member.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,9 +40,11 @@ impl Sealer {
             return;
         }
         let mut last_logged: Option<(String, Instant)> = None;
+        let mut last_waiting_log: Option<Instant> = None;
         while !self.node.is_initialized() {
             let Err(error) = self.try_to_join().await else {
                 // The node has joined, or is now waiting for key shares.
+                last_waiting_log = None;
                 sleep(RETRY_AFTER).await;
                 continue;
             };
@@ -59,6 +61,10 @@ impl Sealer {
                     last_logged = Some((error.message, Instant::now()));
                 }
                 true => {}
+                false if last_waiting_log.is_none_or(|at| at.elapsed() >= LOG_REPEAT_INTERVAL) => {
+                    self.log_waiting(&error, last_waiting_log.is_none());
+                    last_waiting_log = Some(Instant::now());
+                }
                 false => {
                     tracing::debug!(reason = error.reason, "no cluster member is reachable yet")
                 }
@@ -73,6 +79,23 @@ impl Sealer {
         }
         self.set_join_error("");
         tracing::info!("this node belongs to a cluster");
+    }
+
+    /// Logs that no member responds. The first report is not a warning, because every node of a
+    /// new cluster starts this way.
+    fn log_waiting(&self, error: &Error, is_first: bool) {
+        let targets = self.retry_join.iter();
+        let addresses: Vec<_> = targets.map(|target| target.peer_addr.to_string()).collect();
+        let (retry_join, cause) = (addresses.join(","), &error.message);
+        match is_first {
+            true => tracing::info!(%retry_join, %cause, "waiting for a cluster to join"),
+            false => tracing::warn!(
+                %retry_join,
+                %cause,
+                "still waiting for a cluster to join; check the retry_join addresses, or if the \
+                 cluster is new, initialize and unseal one node"
+            ),
+        }
     }
 
     /// Tries each target once.

@@ -174,7 +174,8 @@ impl Sealer {
             Error::new(
                 Code::FailedPrecondition,
                 "NOT_INITIALIZED",
-                "this node is not initialized and has found no cluster to join",
+                "this node is not initialized and has found no cluster to join; check its \
+                 retry_join addresses and its log. For a new cluster, initialize only one node",
             )
         })
     }
