@@ -42,6 +42,13 @@ pub fn check_mount(
             MountKind::Secrets => "no such secrets engine",
             MountKind::Auth => "no such auth method",
         };
+        let available = ALL
+            .iter()
+            .filter(|backend| backend.kind == kind && !backend.built_in);
+        let mut available: Vec<_> = available.map(|backend| backend.name).collect();
+        available.sort_unstable();
+        available.dedup();
+        let problem = format!("{problem}; available types: {}", available.join(", "));
         return Err(RequestError::argument("type", problem));
     }
     let versions: Vec<_> = versions.iter().flatten().map(u32::to_string).collect();
@@ -82,6 +89,8 @@ mod tests {
             kv(&[("a", "1")]),
             "options: kv accepts only the \"version\" option"
         );
+        let unknown = check(MountKind::Secrets, "none", &[]);
+        assert!(unknown.contains("available types: aws, database, kv, "));
         for (kind, name) in [
             (MountKind::Secrets, "cubbyhole"),
             (MountKind::Secrets, "none"),

@@ -227,7 +227,9 @@ impl Builder {
         config = match &self.ca_pem {
             Some(pem) => {
                 if !is_pem(pem, b"CERTIFICATE") {
-                    return Err(Error::config("the CA certificate is not valid PEM"));
+                    return Err(Error::config(
+                        "the CA file contains no PEM certificate (BEGIN CERTIFICATE)",
+                    ));
                 }
                 config.ca_certificate(Certificate::from_pem(pem))
             }

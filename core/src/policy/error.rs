@@ -50,13 +50,10 @@ pub enum PolicyErrorKind {
     #[error("duplicate key")]
     DuplicateKey,
     /// An unknown capability.
-    #[error(
-        "unknown capability; must be one of create, read, update, patch, delete, list, \
-         scan, sudo, deny"
-    )]
+    #[error("unknown capability")]
     UnknownCapability,
     /// An unknown value for the legacy `policy` key.
-    #[error("unknown policy; must be one of read, write, sudo, deny")]
+    #[error("unknown policy")]
     UnknownLegacy,
     /// A `deny` rule has two paths.
     #[error("a rule takes only one path, so the second path would not be denied")]
@@ -153,10 +150,17 @@ impl fmt::Display for PolicyError {
             write!(f, "path {:?}: ", truncate(path))?;
         }
         write!(f, "{}", self.kind)?;
-        match &self.word {
-            Some(word) => write!(f, " ({:?})", truncate(word)),
-            None => Ok(()),
+        if let Some(word) = &self.word {
+            write!(f, " ({:?})", truncate(word))?;
         }
+        let choices = match self.kind {
+            PolicyErrorKind::UnknownCapability => {
+                "create, read, update, patch, delete, list, scan, sudo, deny"
+            }
+            PolicyErrorKind::UnknownLegacy => "read, write, sudo, deny",
+            _ => return Ok(()),
+        };
+        write!(f, "; must be one of {choices}")
     }
 }
 

@@ -130,9 +130,19 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     if may_be_plain && cert.is_none() && key.is_none() && client_ca.is_none() {
         return Ok(ListenerTls::Disabled);
     }
-    let required = "is required; to run without TLS, set tls_disable = true";
-    let cert = cert.ok_or_else(|| section.error("tls_cert_file", required))?;
-    let key = key.ok_or_else(|| section.error("tls_key_file", required))?;
+    let missing = |key| {
+        let unknown = match section.unknown_keys().as_slice() {
+            [] => String::new(),
+            keys => format!(" (unknown keys in this stanza: {})", keys.join(", ")),
+        };
+        let problem = format!(
+            "is required; set it, or check its spelling{unknown}. To run without TLS, set \
+             tls_disable = true"
+        );
+        section.error(key, problem)
+    };
+    let cert = cert.ok_or_else(|| missing("tls_cert_file"))?;
+    let key = key.ok_or_else(|| missing("tls_key_file"))?;
     if require && (client_certs_disabled || client_ca.is_none()) {
         let problem =
             "requires tls_client_ca_file, and cannot be combined with tls_disable_client_certs";

@@ -112,6 +112,18 @@ impl Section {
         self.error_at(self.origin(), key, problem)
     }
 
+    /// Returns the keys that are set in the stanza but are missing from its key table.
+    pub(super) fn unknown_keys(&self) -> Vec<&str> {
+        let is_known = |key: &str| {
+            let supported = self.table.keys.iter().map(|known| known.name);
+            let unsupported = self.table.unsupported.iter().map(|(name, _)| *name);
+            let mut known = supported.chain(unsupported);
+            known.any(|name| name.eq_ignore_ascii_case(key))
+        };
+        let keys = self.items.iter().map(|item| item.key.text.as_str());
+        keys.filter(|key| !is_known(key)).collect()
+    }
+
     /// Records a warning about a key that was set at `origin`.
     pub fn warn(&mut self, origin: &Origin, key: &str, text: &str) {
         let key = self.full_key(key);

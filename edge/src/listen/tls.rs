@@ -44,7 +44,10 @@ pub enum TlsError {
     },
     /// rustls rejected the configuration, for example because the key does not match the
     /// certificate.
-    #[error("invalid TLS certificate or key: {0}")]
+    #[error(
+        "invalid TLS certificate or key: {0}; check that tls_key_file holds the private key of \
+         the first certificate in tls_cert_file"
+    )]
     Mismatch(#[from] rustls::Error),
     /// The task that loads the files was cancelled or panicked.
     #[error("loading the TLS files was interrupted")]

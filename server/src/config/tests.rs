@@ -331,7 +331,11 @@ fn invalid_input_is_rejected_with_key_and_line() {
         ),
         (
             tls("address = \"127.0.0.1:1\""),
-            "tls_cert_file: is required; to run without TLS, set",
+            "tls_cert_file: is required; set it, or check its spelling. To run without TLS, set",
+        ),
+        (
+            tls("tls_cert_flie = \"/c\"\n max_request_size = 1024"),
+            "check its spelling (unknown keys in this stanza: tls_cert_flie).",
         ),
         (tls("tls_cert_file = \"/c\""), "tls_key_file: is required"),
         (

@@ -155,7 +155,10 @@ impl OrphanSearch {
             for users in orphans.chunks(CREDENTIAL_REVOCATION_BATCH) {
                 let results = databases.revoke(server, users).await?;
                 let gone = results.iter().filter(|refused| refused.is_none()).count();
-                tracing::info!(gone, "dropped database users without a lease");
+                tracing::info!(
+                    users_dropped = gone,
+                    "dropped database users without a lease"
+                );
                 let late = (results.len() < users.len())
                     .then(|| "timed out before all users were dropped".to_owned());
                 problem = results.into_iter().flatten().next().or(late).or(problem);

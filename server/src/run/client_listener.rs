@@ -70,7 +70,10 @@ impl RunningListener {
         );
         self.tasks.spawn(async move {
             let drained = serve.await;
-            tracing::info!(cut = drained.force_closed, "client listener stopped");
+            tracing::info!(
+                connections_force_closed = drained.force_closed,
+                "client listener stopped"
+            );
         });
         // Stop the old accept loop only now, so that connections are always accepted.
         std::mem::replace(&mut self.serving, serving).cancel();

@@ -179,7 +179,7 @@ fn errors_report_line_and_path() {
             "path \"x\" {capabilities=[\"fly\"]}",
             1,
             Some("x"),
-            "unknown capability",
+            "unknown capability (\"fly\"); must be one of create, ",
         ),
         (
             "path \"x\" {capabilities=[\"root\"]}",

@@ -259,5 +259,9 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
         }
         source = cause.source();
     }
+    // The driver has no error code for this.
+    if text.contains("server does not support TLS") {
+        text.push_str("; enable TLS in PostgreSQL, or set sslmode=disable in connection_url");
+    }
     text
 }

@@ -214,7 +214,10 @@ pub(super) fn check_length(share: &Share, threshold: u8) -> Result<(), Error> {
     if share.expose().len() == bytes {
         return Ok(());
     }
-    let message = format!("invalid key share: it must be {bytes} bytes long for this cluster");
+    let message = format!(
+        "invalid key share: it must be {bytes} bytes long for this cluster. It may be incomplete, \
+         or belong to another cluster"
+    );
     Err(Error::new(Code::InvalidArgument, "INVALID_SHARE", message))
 }
 
