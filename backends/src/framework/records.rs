@@ -24,8 +24,8 @@ use super::{
 /// A type of stored record.
 pub trait Record: Message + Default {
     /// Distinguishes this type from the backend's other record types. Never reuse a value, even
-    /// after its type is removed. 255 is reserved for lockouts, and values from 128 for the [expiry
-    /// index](crate::expiring).
+    /// after its type is removed. 255 is reserved for lockouts, and values from 128 for the expiry
+    /// index.
     const KIND: u8;
 }
 

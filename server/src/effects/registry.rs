@@ -99,7 +99,10 @@ impl Drivers {
                 let creation = driver.create_user(&call.server, user, marker, is_in_time, deadline);
                 creation.await
             }
-            (Ok(_), None) => (DatabaseOutcome::Done, CreationOutcome::NotCreated),
+            (Ok(_), None) => (
+                DatabaseOutcome::Refused("the call has no creation statements".to_owned()),
+                CreationOutcome::NotCreated,
+            ),
             (Err(problem), _) => (
                 DatabaseOutcome::Unreachable(problem),
                 CreationOutcome::NotCreated,
