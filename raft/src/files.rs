@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_in_which_anyone_may_replace_files_is_told_from_others() {
+    fn world_writable_directories_are_detected() {
         for mode in [0o40777, 0o40702, 0o42773] {
             assert!(anyone_may_replace(mode), "{mode:o}");
         }

@@ -27,7 +27,7 @@ pub const SNAPSHOT_IDLE_MS: u64 = 15_000;
 pub const LOG_CACHE_BYTES_MAX: usize = 16 << 20;
 /// The log is purged down to this size, as far as a snapshot covers it, even if that leaves fewer
 /// entries than configured.
-pub const LOG_BYTES_KEPT: u64 = 128 << 20;
+pub const TRAILING_LOG_BYTES: u64 = 128 << 20;
 /// A follower may postpone a purge until the log reaches this size. Then it gets a snapshot.
 pub const LOG_BYTES_MAX: u64 = 384 << 20;
 /// Maximum appends and votes that share one fsync.

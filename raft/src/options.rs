@@ -10,7 +10,7 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy, raft::linearizable_read::
 pub const SNAPSHOT_LOG_BYTES: u64 = 64 << 20;
 /// Default number of log entries retained behind a snapshot, as in Vault. A node that was briefly
 /// down can then catch up from the log.
-pub const ENTRIES_KEPT: u64 = 10_000;
+pub const TRAILING_ENTRIES: u64 = 10_000;
 
 /// Raft's timing. All nodes of a cluster should agree on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,14 +81,14 @@ impl Timing {
     }
 }
 
-/// Returns the openraft configuration. `entries_kept` entries are retained behind a snapshot, so
+/// Returns the openraft configuration. `trailing_entries` entries are retained behind a snapshot, so
 /// that a follower that was briefly down can catch up from the log.
 ///
 /// # Errors
 /// Fails if the timing is invalid, such as a heartbeat too close to the election timeout.
 pub fn raft_config(
     timing: Timing,
-    entries_kept: u64,
+    trailing_entries: u64,
 ) -> Result<Arc<Config>, openraft::ConfigError> {
     let config = Config {
         cluster_name: "tenure".to_owned(),
@@ -107,7 +107,7 @@ pub fn raft_config(
         enable_heartbeat: true,
         // Entries differ in size by orders of magnitude: `Node` triggers snapshots by bytes.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: entries_kept,
+        max_in_snapshot_log_to_keep: trailing_entries,
         purge_batch_size: 256,
         // Only used to wait for a new learner. `LOG_BYTES_MAX` bounds the lag of a follower.
         replication_lag_threshold: 50_000,
@@ -156,7 +156,7 @@ mod tests {
                     election_min_ms,
                     election_max_ms: election_min_ms + 1,
                 };
-                assert!(raft_config(timing, ENTRIES_KEPT).is_ok(), "{timing:?}");
+                assert!(raft_config(timing, TRAILING_ENTRIES).is_ok(), "{timing:?}");
             }
         }
     }

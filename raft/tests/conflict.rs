@@ -13,7 +13,7 @@ use tenure_raft::{
     clock::SystemClock,
     limits::LOG_BYTES_MAX,
     node::{Node, NodeConfig, TokensOnly},
-    options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES, Timing},
+    options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES, Timing},
     state::NoObserver,
     tls::PeerTlsOptions,
     txn::{Op, ReadSet, Txn},
@@ -34,7 +34,7 @@ async fn active_node(dir: &std::path::Path) -> Node {
         seeds: Vec::new(),
         timing: Timing::default(),
         snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-        entries_kept: ENTRIES_KEPT,
+        trailing_entries: TRAILING_ENTRIES,
         clock: Arc::new(SystemClock),
         tls: PeerTlsOptions::default(),
     };

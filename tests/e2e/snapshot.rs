@@ -19,7 +19,7 @@ use crate::{create_token, ensure, others, run, start, text, token_request};
 
 /// The entries that may remain after a snapshot: `trailing_logs`, plus slack for purging in batches
 /// of 256.
-const ENTRIES_KEPT: u64 = 100 + 300;
+const TRAILING_ENTRIES: u64 = 100 + 300;
 
 /// A paused node's connections stay open and buffer what peers send. After this long, the peers'
 /// keepalives have closed them, so later entries no longer reach it.
@@ -181,7 +181,7 @@ async fn leave_behind(
     tokio::time::sleep(delay).await;
     family.revoke(&rest).await?;
     let last = rest.cluster_status().await.map_err(text)?.committed_index;
-    let goal = last + ENTRIES_KEPT;
+    let goal = last + TRAILING_ENTRIES;
     wait_until(
         "snapshots cover the missing entries",
         WAIT_TIMEOUT * 2,

@@ -32,7 +32,7 @@ fn options(nodes: usize) -> ClusterOptions {
     ClusterOptions {
         snapshot_log_bytes: 512 << 10,
         // Retain few entries, so that purges happen during the test.
-        entries_kept: 40,
+        trailing_entries: 40,
         ..ClusterOptions::new(NODE, nodes)
     }
 }

@@ -11,7 +11,7 @@ const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 fn unstarted(scenario: &Scenario, nodes: usize) -> Cluster {
     let options = ClusterOptions {
         snapshot_log_bytes: 1 << 20,
-        entries_kept: 40,
+        trailing_entries: 40,
         ..ClusterOptions::new(NODE, nodes)
     };
     Cluster::unstarted(scenario, options)

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
+use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
 use crate::control::{CallError, Control, Status};
 use crate::invariants;
@@ -33,7 +33,7 @@ pub struct ClusterOptions {
     /// Log bytes after which a snapshot is built.
     pub snapshot_log_bytes: u64,
     /// Number of log entries retained after a snapshot.
-    pub entries_kept: u64,
+    pub trailing_entries: u64,
     /// If set, nodes run on the `lostwrite` library with this simulated disk.
     pub disk: Option<Disk>,
 }
@@ -45,7 +45,7 @@ impl ClusterOptions {
             binary: PathBuf::from(binary),
             nodes,
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-            entries_kept: ENTRIES_KEPT,
+            trailing_entries: TRAILING_ENTRIES,
             disk: None,
         }
     }
@@ -101,7 +101,7 @@ impl Node {
                 "--snapshot-log-bytes",
                 &options.snapshot_log_bytes.to_string(),
             ])
-            .args(["--entries-kept", &options.entries_kept.to_string()])
+            .args(["--entries-kept", &options.trailing_entries.to_string()])
             .args(&self.arguments)
             .envs(&self.environment);
         if let Some(disk) = &options.disk {

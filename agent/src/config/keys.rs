@@ -101,11 +101,11 @@ pub const TOP: KeyTable = KeyTable {
         LOG_LEVEL,
         LOG_FORMAT,
     ],
-    unsupported: FOREIGN_TOP_KEYS,
+    unsupported: UNSUPPORTED_TOP_KEYS,
 };
 
 /// Top-level keys of Vault's and OpenBao's agents that Tenure ignores.
-const FOREIGN_TOP_KEYS: UnsupportedKeys = &[
+const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
     ("log_file", Ignored(STDERR_LOGS)),
     ("log_rotate_bytes", Ignored(STDERR_LOGS)),
     ("log_rotate_duration", Ignored(STDERR_LOGS)),

@@ -11,7 +11,7 @@ use std::{
 use tenure_raft::{
     clock::SystemClock,
     node::{JoinCredential, Node, NodeConfig, TokensOnly},
-    options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES, Timing},
+    options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES, Timing},
     reads::Consistency,
     state::NoObserver,
     tls::PeerTlsOptions,
@@ -68,7 +68,7 @@ pub async fn run(arguments: NodeArguments) -> ExitCode {
         seeds: Vec::new(),
         timing: Timing::default(),
         snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-        entries_kept: ENTRIES_KEPT,
+        trailing_entries: TRAILING_ENTRIES,
         clock: Arc::new(SystemClock),
         tls: PeerTlsOptions::default(),
     };

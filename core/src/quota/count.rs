@@ -1,7 +1,7 @@
 //! Enforces lease count quotas.
 //!
 //! Creating a lease or token requires [admission](admit_lease) by every quota that covers its path.
-//! A transaction accumulates a `Tally` of what it creates and removes, and [`apply_tally`]
+//! A transaction accumulates a `Tally` of what it creates and removes, and [`update_lease_counts`]
 //! converts that into counter updates once, at the end.
 //!
 //! Creations and removals use separate counters, and a grant does not add the removal counter to
@@ -134,7 +134,7 @@ pub(super) fn live_count(
 ///
 /// # Errors
 /// Storage cannot be read, or a counter cannot be encrypted.
-pub fn apply_tally(
+pub fn update_lease_counts(
     view: &View<'_>,
     txn: &mut Txn,
     random: &mut dyn Random,

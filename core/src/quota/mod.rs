@@ -17,7 +17,7 @@ pub use action::{
     DeleteLeaseCount, DeleteRateLimit, ListLeaseCounts, ListRateLimits, ReadLeaseCount,
     ReadQuotaConfig, ReadRateLimit, WriteLeaseCount, WriteQuotaConfig, WriteRateLimit,
 };
-pub use count::{LeaseCountError, LeaseQuotaExceeded, apply_tally};
+pub use count::{LeaseCountError, LeaseQuotaExceeded, update_lease_counts};
 pub(crate) use count::{admit_lease, admit_token, tally_token_removal};
 pub use error::QuotaError;
 pub use initial_scan::count_existing;

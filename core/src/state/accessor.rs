@@ -29,7 +29,7 @@ pub struct AccessorRecord {
 impl Table for Accessors {
     const ID: u8 = 17;
     const NAME: &'static str = "accessor";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = AccessorHash;
     type Value = AccessorRecord;
 

@@ -18,7 +18,7 @@ pub enum AuditedHeaders {}
 impl Table for AuditedHeaders {
     const ID: u8 = 74;
     const NAME: &'static str = "audited_headers";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = BTreeMap<String, bool>;
 

@@ -63,7 +63,7 @@ pub struct BackendRecord {
 impl Table for BackendRows {
     const ID: u8 = 71;
     const NAME: &'static str = "backend row";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = BackendKey;
     type Value = BackendRecord;
 

@@ -17,7 +17,7 @@ pub enum BatchLeases {}
 impl Table for BatchLeases {
     const ID: u8 = 63;
     const NAME: &'static str = "batch_lease";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     /// The token's source path and the lease key.
     type Key = (NameChain, NameChain);
     type Value = ();

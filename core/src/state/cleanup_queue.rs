@@ -36,7 +36,7 @@ impl CleanupQueue {
 impl Table for CleanupQueue {
     const ID: u8 = 53;
     const NAME: &'static str = "leftover";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = CleanupTask;
     type Value = ();
 

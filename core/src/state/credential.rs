@@ -64,7 +64,7 @@ pub struct LeasedCredential {
 impl Table for Credentials {
     const ID: u8 = 76;
     const NAME: &'static str = "credential";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = NameChain;
     type Value = CredentialRecord;
 

@@ -97,7 +97,7 @@ impl CredentialQueue {
 impl Table for CredentialQueue {
     const ID: u8 = 77;
     const NAME: &'static str = "credential_queue";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = QueuedCredential;
     type Value = ();
 

@@ -37,7 +37,7 @@ pub struct CubbyholeRecord {
 impl Table for Cubbyholes {
     const ID: u8 = 46;
     const NAME: &'static str = "cubbyhole";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = TokenHash;
     type Value = CubbyholeRecord;
 

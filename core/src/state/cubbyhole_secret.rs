@@ -61,7 +61,7 @@ impl CubbyholeSecretKey {
 impl Table for CubbyholeSecrets {
     const ID: u8 = 47;
     const NAME: &'static str = "cubbyhole_secret";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = CubbyholeSecretKey;
     type Value = CubbyholeSecretRecord;
 

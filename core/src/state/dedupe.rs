@@ -37,7 +37,7 @@ pub struct DedupeRecord {
 impl Table for Dedupes {
     const ID: u8 = 22;
     const NAME: &'static str = "dedupe";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = RequestHash;
     type Value = DedupeRecord;
 

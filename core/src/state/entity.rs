@@ -61,7 +61,7 @@ pub struct AliasRecord {
 impl Table for Entities {
     const ID: u8 = 72;
     const NAME: &'static str = "entity";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = EntityId;
     type Value = EntityRecord;
 

@@ -17,7 +17,7 @@ pub enum EntityKeys {}
 impl Table for EntityKeys {
     const ID: u8 = 73;
     const NAME: &'static str = "entity_key";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = NameHash;
     type Value = EntityId;
 

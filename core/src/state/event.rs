@@ -149,7 +149,7 @@ impl Event {
 impl Table for Events {
     const ID: u8 = 60;
     const NAME: &'static str = "event";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     const AT_REVISION: bool = true;
     type Key = u64;
     type Value = Vec<Event>;

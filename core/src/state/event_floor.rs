@@ -17,7 +17,7 @@ pub enum EventFloor {}
 impl Table for EventFloor {
     const ID: u8 = 62;
     const NAME: &'static str = "event_floor";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     /// The last revision whose events were deleted.
     type Value = u64;

@@ -27,7 +27,7 @@ pub struct EventMark {
 impl Table for EventMarks {
     const ID: u8 = 61;
     const NAME: &'static str = "event_mark";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = u64;
     type Value = EventMark;
 

@@ -19,7 +19,7 @@ pub enum ExpirationHolds {}
 impl Table for ExpirationHolds {
     const ID: u8 = 4;
     const NAME: &'static str = "expiration_hold";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = ();
     /// When the hold started.
     type Value = UnixMillis;

@@ -16,7 +16,7 @@ pub enum Keyrings {}
 impl Table for Keyrings {
     const ID: u8 = 2;
     const NAME: &'static str = "keyring";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = ();
     type Value = Bytes;
 

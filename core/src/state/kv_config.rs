@@ -32,7 +32,7 @@ pub struct KvConfigRecord {
 impl Table for KvConfigs {
     const ID: u8 = 45;
     const NAME: &'static str = "kv_config";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = MountId;
     type Value = KvConfigRecord;
 

@@ -68,7 +68,7 @@ impl KvVersionInfo {
 impl Table for KvMetadatas {
     const ID: u8 = 43;
     const NAME: &'static str = "kv_metadata";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = SecretKey;
     type Value = KvMetadataRecord;
 

@@ -24,7 +24,7 @@ pub type KvVersionKey = (SecretKey, u64);
 impl Table for KvVersions {
     const ID: u8 = 44;
     const NAME: &'static str = "kv_version";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = KvVersionKey;
     type Value = Secret<Vec<u8>>;
 

@@ -93,7 +93,7 @@ pub struct BatchOwner {
 impl Table for Leases {
     const ID: u8 = 23;
     const NAME: &'static str = "lease";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = NameChain;
     type Value = LeaseRecord;
 

@@ -17,7 +17,7 @@ pub enum LeasesByToken {}
 impl Table for LeasesByToken {
     const ID: u8 = 24;
     const NAME: &'static str = "lease_by_token";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     /// The token's hash and the lease key.
     type Key = (TokenHash, NameChain);
     type Value = ();

@@ -18,7 +18,7 @@ pub enum LeaseQuotaCreations {}
 impl Table for LeaseQuotaCreations {
     const ID: u8 = 68;
     const NAME: &'static str = "lease_quota_made";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     /// The quota's number.
     type Key = u64;
     /// Number of leases and tokens created.

@@ -44,7 +44,7 @@ pub enum QuotaScan {
 impl Table for LeaseQuotaRemovals {
     const ID: u8 = 69;
     const NAME: &'static str = "lease_quota_ended";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     /// The quota's number.
     type Key = u64;
     type Value = LeaseQuotaRemovalRecord;

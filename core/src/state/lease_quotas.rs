@@ -53,7 +53,7 @@ impl std::fmt::Debug for LeaseQuotaRecord {
 impl Table for LeaseQuotas {
     const ID: u8 = 67;
     const NAME: &'static str = "lease_quotas";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = LeaseQuotasRecord;
 

@@ -145,7 +145,7 @@ impl MountRecord {
 impl Table for Mounts {
     const ID: u8 = 40;
     const NAME: &'static str = "mount";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     /// Sorted by path.
     type Value = Vec<MountRecord>;

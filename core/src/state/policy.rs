@@ -27,7 +27,7 @@ pub struct PolicyRecord {
 impl Table for Policies {
     const ID: u8 = 48;
     const NAME: &'static str = "policy";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = NameHash;
     type Value = PolicyRecord;
 

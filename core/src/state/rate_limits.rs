@@ -51,7 +51,7 @@ pub struct RateLimitRecord {
 impl Table for RateLimits {
     const ID: u8 = 66;
     const NAME: &'static str = "rate_limits";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = RateLimitsRecord;
 

@@ -18,7 +18,7 @@ pub enum RecoveryKeys {}
 impl Table for RecoveryKeys {
     const ID: u8 = 58;
     const NAME: &'static str = "recovery_key";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = RootKey;
 

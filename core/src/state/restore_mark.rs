@@ -15,7 +15,7 @@ pub enum RestoreMarks {}
 impl Table for RestoreMarks {
     const ID: u8 = 64;
     const NAME: &'static str = "restore_mark";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = ();
     type Value = ();
 

@@ -18,7 +18,7 @@ pub enum RootKeys {}
 impl Table for RootKeys {
     const ID: u8 = 3;
     const NAME: &'static str = "root_key";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = RootKey;
 

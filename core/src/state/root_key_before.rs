@@ -17,7 +17,7 @@ pub enum RootKeysBefore {}
 impl Table for RootKeysBefore {
     const ID: u8 = 56;
     const NAME: &'static str = "root_key_before";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = u32;
     type Value = Bytes;
 

@@ -38,7 +38,7 @@ impl Default for RotationConfig {
 impl Table for RotationConfigs {
     const ID: u8 = 5;
     const NAME: &'static str = "rotation_config";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = RotationConfig;
 

@@ -31,7 +31,7 @@ impl RowCounts {
 impl Table for RowCounts {
     const ID: u8 = 65;
     const NAME: &'static str = "row_count";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     /// The counted table's ID.
     type Key = u8;
     type Value = u64;

@@ -26,7 +26,7 @@ pub struct RunVersion {
 impl Table for RunVersions {
     const ID: u8 = 70;
     const NAME: &'static str = "run_versions";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = Vec<RunVersion>;
 

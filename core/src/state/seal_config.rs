@@ -28,7 +28,7 @@ pub struct SealConfig {
 impl Table for SealConfigs {
     const ID: u8 = 1;
     const NAME: &'static str = "seal_config";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = ();
     type Value = SealConfig;
 

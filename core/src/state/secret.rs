@@ -46,7 +46,7 @@ pub(super) fn read_secret_key(bytes: &[u8]) -> Option<SecretKey> {
 impl Table for Secrets {
     const ID: u8 = 42;
     const NAME: &'static str = "secret";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = SecretKey;
     type Value = SecretRecord;
 

@@ -52,7 +52,7 @@ impl fmt::Debug for SecretNameRecord {
 impl Table for SecretNames {
     const ID: u8 = 41;
     const NAME: &'static str = "secret_name";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = SecretNameKey;
     type Value = SecretNameRecord;
 

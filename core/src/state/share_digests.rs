@@ -84,7 +84,7 @@ fn digest(salt: &[u8], share: &Share) -> [u8; DIGEST_BYTES] {
 impl Table for ShareDigestSets {
     const ID: u8 = 6;
     const NAME: &'static str = "share_digests";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = ();
     type Value = ShareDigests;
 

@@ -36,7 +36,7 @@ pub struct EncryptedShare {
 impl Table for SharesBackups {
     const ID: u8 = 59;
     const NAME: &'static str = "shares_backup";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ShareKind;
     type Value = SharesBackup;
 

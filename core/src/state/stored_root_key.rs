@@ -53,7 +53,7 @@ impl StoredRootKey {
 impl Table for StoredRootKeys {
     const ID: u8 = 57;
     const NAME: &'static str = "stored_root_key";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = ();
     type Value = StoredRootKey;
 

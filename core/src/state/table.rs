@@ -13,7 +13,7 @@ pub trait Table {
     /// The table's name, for error messages.
     const NAME: &'static str;
     /// Whether the barrier encrypts the table's values.
-    const SEALED: bool;
+    const ENCRYPTED: bool;
     /// Whether the key is the revision of the writing transaction, which the sequencer fills in.
     /// The ciphertext is then bound to the table instead of the key.
     const AT_REVISION: bool = false;

@@ -107,7 +107,7 @@ impl TimeIndex {
 impl Table for TimeIndex {
     const ID: u8 = 21;
     const NAME: &'static str = "time_index";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     type Key = Due;
     type Value = ();
 

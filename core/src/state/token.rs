@@ -82,7 +82,7 @@ pub struct LoginRecord {
 impl Table for Tokens {
     const ID: u8 = 16;
     const NAME: &'static str = "token";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = TokenHash;
     type Value = TokenRecord;
 

@@ -16,7 +16,7 @@ pub enum TokenChildren {}
 impl Table for TokenChildren {
     const ID: u8 = 18;
     const NAME: &'static str = "token_child";
-    const SEALED: bool = false;
+    const ENCRYPTED: bool = false;
     /// Parent and child.
     type Key = (TokenHash, TokenHash);
     type Value = ();

@@ -18,7 +18,7 @@ pub enum TokenLeases {}
 impl Table for TokenLeases {
     const ID: u8 = 50;
     const NAME: &'static str = "token_lease";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = NameChain;
     type Value = TokenHash;
 

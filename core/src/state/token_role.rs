@@ -113,7 +113,7 @@ impl TokenRoleRecord {
 impl Table for TokenRoles {
     const ID: u8 = 49;
     const NAME: &'static str = "token_role";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = NameHash;
     type Value = TokenRoleRecord;
 

@@ -26,7 +26,7 @@ pub struct TokenTuning {
 impl Table for TokenTunings {
     const ID: u8 = 52;
     const NAME: &'static str = "token_tuning";
-    const SEALED: bool = true;
+    const ENCRYPTED: bool = true;
     type Key = ();
     type Value = TokenTuning;
 

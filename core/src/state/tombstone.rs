@@ -23,7 +23,7 @@ macro_rules! tombstone_table {
         impl Table for $table {
             const ID: u8 = $id;
             const NAME: &'static str = $name;
-            const SEALED: bool = true;
+            const ENCRYPTED: bool = true;
             type Key = $key;
             /// When the row was written.
             type Value = UnixMillis;

@@ -86,7 +86,7 @@ impl Txn {
     ) -> Result<(), BarrierError> {
         let key = key_of::<T>(key);
         let plain = T::encode(value);
-        let value = if T::SEALED {
+        let value = if T::ENCRYPTED {
             barrier.seal(&key, &plain, random)?.into()
         } else {
             Bytes::copy_from_slice(&plain)
@@ -106,7 +106,7 @@ impl Txn {
         key: &T::Key,
         value: &T::Value,
     ) -> Result<(), BarrierError> {
-        if T::SEALED {
+        if T::ENCRYPTED {
             return Err(BarrierError::Key);
         }
         let value = Bytes::copy_from_slice(&T::encode(value));
@@ -120,7 +120,7 @@ impl Txn {
 
     /// Creates a row without a value in an unencrypted table.
     pub fn insert_key<T: Table<Value = ()>>(&mut self, key: &T::Key) {
-        const { assert!(!T::SEALED, "key-only rows require an unencrypted table") };
+        const { assert!(!T::ENCRYPTED, "key-only rows require an unencrypted table") };
         self.ops.push(Op::Put {
             key: key_of::<T>(key),
             value: Bytes::new(),

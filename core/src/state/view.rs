@@ -255,7 +255,7 @@ impl<'a> View<'a> {
         raw: &[u8],
         stored: &StoredRecord,
     ) -> Result<Row<T>, ReadError> {
-        let value = if T::SEALED {
+        let value = if T::ENCRYPTED {
             let decrypted = self.barrier.open(associated_data::<T>(raw), &stored.value);
             let decrypted = decrypted.map_err(|source| ReadError::Barrier {
                 table: T::NAME,
@@ -285,7 +285,7 @@ pub fn read_plain<T: Table>(
     key: &T::Key,
 ) -> Result<Option<T::Value>, ReadError> {
     let malformed = ReadError::Malformed { table: T::NAME };
-    if T::SEALED {
+    if T::ENCRYPTED {
         return Err(malformed);
     }
     match store.get(&key_of::<T>(key))? {

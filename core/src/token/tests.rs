@@ -103,7 +103,7 @@ impl TestCluster {
             wrap_ttl: None,
         };
         let Plan { mut txn, response } = operation(context, &mut self.random)?;
-        crate::quota::apply_tally(&view, &mut txn, &mut self.random).unwrap();
+        crate::quota::update_lease_counts(&view, &mut txn, &mut self.random).unwrap();
         if !txn.is_empty() {
             self.apply(txn);
         }

@@ -27,7 +27,7 @@ use super::{Network, malformed, wire};
 use crate::{
     limits::APPEND_STALL_MS,
     peer_server::HEARTBEAT_HEADER,
-    peers::Lane,
+    peers::TrafficClass,
     types::{TypeConfig, Vote},
 };
 
@@ -49,7 +49,7 @@ where
         return Ok(stream::empty().boxed());
     };
     let vote = first.vote;
-    let is_heartbeat = network.append_lane == Lane::Calls;
+    let is_heartbeat = network.append_class == TrafficClass::Calls;
     if is_heartbeat {
         // openraft sends the follower's last acknowledged entry as a heartbeat's predecessor.
         let progress = network.peers.progress();
@@ -60,7 +60,7 @@ where
         true => option.hard_ttl(),
         false => (option.hard_ttl() * 4).max(Duration::from_millis(APPEND_STALL_MS)),
     };
-    let mut client = network.client(network.append_lane)?;
+    let mut client = network.client(network.append_class)?;
     let (sent, watch_sent) = watch::channel(0);
     let source = Arc::new(Mutex::new(Some(Source { input, sent })));
     // From here on, the input is dropped with the response stream or when this call fails.
@@ -194,7 +194,7 @@ impl<S> Session<'_, S> {
 
     fn is_transferring(&self) -> bool {
         let progress = self.network.peers.progress();
-        self.network.append_lane == Lane::Log
+        self.network.append_class == TrafficClass::Log
             && progress.received_within(self.network.target, self.stall)
     }
 
@@ -205,7 +205,7 @@ impl<S> Session<'_, S> {
         let result = wire::append_response_from_proto(response).map_err(|e| malformed(&e))?;
         progress.report(target, response.follower);
         let problem = match &result {
-            Ok(matched) if self.network.append_lane == Lane::Log => {
+            Ok(matched) if self.network.append_class == TrafficClass::Log => {
                 progress.acknowledge(target, self.vote, *matched);
                 let too_slow = matched.is_some_and(|id| progress.blocks_purge(id.index()));
                 too_slow.then_some("the follower is too far behind and needs a snapshot")

@@ -24,7 +24,7 @@ use tenure_proto::internal::raft_service_client::RaftServiceClient;
 use tonic::{Code, Request, Response, Status};
 
 use crate::{
-    peers::{Lane, PeerChannel, Peers},
+    peers::{PeerChannel, Peers, TrafficClass},
     snapshot::SnapshotDir,
     types::{Member, NodeId, TypeConfig, Vote},
 };
@@ -45,12 +45,12 @@ impl NetworkFactory {
         Self { peers }
     }
 
-    fn client(&self, target: NodeId, node: &Member, append_lane: Lane) -> Network {
+    fn client(&self, target: NodeId, node: &Member, append_class: TrafficClass) -> Network {
         Network {
             peers: self.peers.clone(),
             target,
             node: node.clone(),
-            append_lane,
+            append_class,
         }
     }
 }
@@ -59,12 +59,12 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: NodeId, node: &Member) -> Network {
-        self.client(target, node, Lane::Log)
+        self.client(target, node, TrafficClass::Log)
     }
 
     /// Heartbeats have a short deadline and must not wait behind megabytes of entries.
     async fn new_heartbeat_client(&mut self, target: NodeId, node: &Member) -> Network {
-        self.client(target, node, Lane::Calls)
+        self.client(target, node, TrafficClass::Calls)
     }
 }
 
@@ -73,13 +73,13 @@ pub struct Network {
     peers: Peers,
     target: NodeId,
     node: Member,
-    append_lane: Lane,
+    append_class: TrafficClass,
 }
 
 impl Network {
     fn client(
         &self,
-        lane: Lane,
+        lane: TrafficClass,
     ) -> Result<RaftServiceClient<PeerChannel>, Unreachable<TypeConfig>> {
         self.peers
             .raft_client_on(self.target, Some(&self.node), lane)
@@ -113,7 +113,7 @@ impl Network {
     {
         // A vote on a slow disk needs all the time that openraft allows.
         let limit = option.hard_ttl();
-        let client = self.client(Lane::Calls)?;
+        let client = self.client(TrafficClass::Calls)?;
         let mut request = Request::new(message);
         request.set_timeout(limit);
         match tokio::time::timeout(limit, call(client, request)).await {

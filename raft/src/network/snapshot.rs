@@ -27,7 +27,7 @@ use tonic::{Response, Status};
 use super::{Network, malformed, wire};
 use crate::{
     limits::{SNAPSHOT_IDLE_MS, SNAPSHOT_INSTALL_MS},
-    peers::Lane,
+    peers::TrafficClass,
     snapshot::{SnapshotDir, export, header},
     types::{TypeConfig, Vote},
 };
@@ -50,7 +50,7 @@ pub(super) async fn send(
         progress,
         read_error: read_error.clone(),
     };
-    let mut client = network.client(Lane::Snapshot)?;
+    let mut client = network.client(TrafficClass::Snapshot)?;
     let outcome = {
         // Without the box and explicit lifetime, the compiler cannot prove that this is `Send`.
         let mut call: BoxFuture<'static, Result<Response<internal::SnapshotResponse>, Status>> =

@@ -295,7 +295,7 @@ mod tests {
     use crate::{
         clock::SystemClock,
         node::{NodeConfig, TokensOnly, join_token::JoinToken},
-        options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES, Timing},
+        options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES, Timing},
         state::NoObserver,
         tls::PeerTlsOptions,
     };
@@ -313,7 +313,7 @@ mod tests {
             seeds: Vec::new(),
             timing: Timing::default(),
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-            entries_kept: ENTRIES_KEPT,
+            trailing_entries: TRAILING_ENTRIES,
             clock: Arc::new(SystemClock),
             tls: PeerTlsOptions::default(),
         };

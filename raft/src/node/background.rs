@@ -15,7 +15,7 @@ use tonic::Status;
 use super::{Core, Leadership, Node, status::PeerSample};
 use crate::{
     clock::SKEW_YIELD_MS,
-    limits::{LOG_BYTES_KEPT, LOG_BYTES_MAX},
+    limits::{LOG_BYTES_MAX, TRAILING_LOG_BYTES},
     peer_server::reports_removal,
     types::NodeId,
 };
@@ -329,7 +329,7 @@ impl Node {
             return;
         };
         let point = |bytes| Some(core.log.purge_point_for(bytes)?.min(snapshot));
-        if let Some(index) = point(LOG_BYTES_KEPT) {
+        if let Some(index) = point(TRAILING_LOG_BYTES) {
             let _ = core.raft.trigger().purge_log(index).await;
         }
         let overdue = point(LOG_BYTES_MAX).unwrap_or(0);

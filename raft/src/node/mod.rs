@@ -85,7 +85,7 @@ pub struct NodeConfig {
     /// Log growth in bytes that triggers a snapshot.
     pub snapshot_log_bytes: u64,
     /// Log entries retained behind a snapshot, for nodes that were briefly down.
-    pub entries_kept: u64,
+    pub trailing_entries: u64,
     /// The machine's clocks.
     pub clock: Arc<dyn WallClock>,
     /// TLS settings of the peer port.

@@ -108,7 +108,7 @@ impl Node {
             let repaired = log.repair_purge(state.snapshot_log_id()).await;
             repaired.map_err(LogError::from)?;
             shared.peers.set_cluster_id(cluster_id);
-            let config = raft_config(shared.config.timing, shared.config.entries_kept)
+            let config = raft_config(shared.config.timing, shared.config.trailing_entries)
                 .map_err(|error| StartError::Timing(error.to_string()))?;
             let clock = Arc::new(ClusterClock::new(
                 Arc::clone(&shared.config.clock),

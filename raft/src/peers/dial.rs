@@ -20,7 +20,7 @@ use crate::{limits, tls};
 
 /// A class of peer traffic. Each class has its own connection, to avoid head-of-line blocking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Lane {
+pub(crate) enum TrafficClass {
     /// Heartbeats, votes and other small calls.
     Calls,
     /// Client requests that a standby forwards.
@@ -66,10 +66,16 @@ impl DialTarget {
 }
 
 /// Returns a channel that connects on first use.
-pub(super) fn lazy_channel(target: DialTarget, config: Arc<ClientConfig>, lane: Lane) -> Channel {
+pub(super) fn lazy_channel(
+    target: DialTarget,
+    config: Arc<ClientConfig>,
+    lane: TrafficClass,
+) -> Channel {
     let keepalive_timeout_ms = match lane {
-        Lane::Calls => limits::PEER_KEEPALIVE_TIMEOUT_MS,
-        Lane::Forward | Lane::Log | Lane::Snapshot => limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS,
+        TrafficClass::Calls => limits::PEER_KEEPALIVE_TIMEOUT_MS,
+        TrafficClass::Forward | TrafficClass::Log | TrafficClass::Snapshot => {
+            limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS
+        }
     };
     Endpoint::from_static(ORIGIN)
         .http2_keep_alive_interval(Duration::from_millis(limits::PEER_KEEPALIVE_INTERVAL_MS))

@@ -34,18 +34,18 @@ mod trust;
 use book::AddressBook;
 pub(crate) use book::is_valid_name_or_address;
 use dial::DialTarget;
-pub(crate) use dial::{Lane, configure_socket};
+pub(crate) use dial::{TrafficClass, configure_socket};
 pub(crate) use inbound::{Admission, Inbound, InboundSlot};
 use lock::lock;
 pub(crate) use progress::Progress;
 pub(crate) use refresh::refresh_on_rejections;
-pub use stamp::Stamp;
+pub use stamp::ClusterHeaderInterceptor;
 pub(crate) use stamp::{CLUSTER_HEADER, FORMAT_HEADER};
 use trust::{MembershipSources, TrustStore, collect_members};
 
 /// A channel to a peer. It connects on first use, reconnects after a failure, and adds the cluster
 /// ID and protocol version to each call.
-pub type PeerChannel = InterceptedService<Channel, Stamp>;
+pub type PeerChannel = InterceptedService<Channel, ClusterHeaderInterceptor>;
 
 /// An error from connecting to a peer.
 #[derive(Debug, Error)]
@@ -89,7 +89,7 @@ struct Shared {
     sources: Mutex<MembershipSources>,
     trust: ArcSwap<TrustStore>,
     book: AddressBook,
-    links: Mutex<HashMap<(NodeId, Lane), Link>>,
+    links: Mutex<HashMap<(NodeId, TrafficClass), Link>>,
     inbound: Arc<Inbound>,
     rejections: watch::Sender<u64>,
     progress: Progress,
@@ -213,19 +213,19 @@ impl Peers {
     /// Returns the channel for forwarding calls to a member. It is reused until the member's
     /// address or key changes, and connects to any address at which the member was found.
     pub fn channel(&self, id: NodeId) -> Result<PeerChannel, PeerError> {
-        self.lane(id, None, Lane::Forward)
+        self.lane(id, None, TrafficClass::Forward)
     }
 
     /// Returns a `RaftService` client for a member.
     pub fn raft_client(&self, id: NodeId) -> Result<RaftServiceClient<PeerChannel>, PeerError> {
-        self.raft_client_on(id, None, Lane::Calls)
+        self.raft_client_on(id, None, TrafficClass::Calls)
     }
 
     pub(crate) fn raft_client_on(
         &self,
         id: NodeId,
         fallback: Option<&Member>,
-        lane: Lane,
+        lane: TrafficClass,
     ) -> Result<RaftServiceClient<PeerChannel>, PeerError> {
         Ok(RaftServiceClient::new(self.lane(id, fallback, lane)?)
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
@@ -239,7 +239,7 @@ impl Peers {
         &self,
         id: NodeId,
         fallback: Option<&Member>,
-        lane: Lane,
+        lane: TrafficClass,
     ) -> Result<PeerChannel, PeerError> {
         let mut links = lock(&self.shared.links);
         let trust = self.shared.trust.load();
@@ -291,7 +291,11 @@ impl Peers {
                 source,
             })?;
         let config = self.shared.tls.client(Pin::Key(public_key.clone()))?;
-        let channel = dial::lazy_channel(DialTarget::Address(address.into()), config, Lane::Calls);
+        let channel = dial::lazy_channel(
+            DialTarget::Address(address.into()),
+            config,
+            TrafficClass::Calls,
+        );
         Ok((InterceptedService::new(channel, self.stamp()), public_key))
     }
 
@@ -377,8 +381,8 @@ impl Peers {
         &self.shared.inbound
     }
 
-    fn stamp(&self) -> Stamp {
-        Stamp::new(self.shared.cluster_id.clone())
+    fn stamp(&self) -> ClusterHeaderInterceptor {
+        ClusterHeaderInterceptor::new(self.shared.cluster_id.clone())
     }
 }
 

@@ -18,17 +18,17 @@ pub(crate) const FORMAT_HEADER: &str = "x-tenure-format";
 
 /// An interceptor that adds the protocol version and, once known, the cluster ID to outbound calls.
 #[derive(Clone)]
-pub struct Stamp {
+pub struct ClusterHeaderInterceptor {
     cluster_id: Arc<ArcSwapOption<[u8; 16]>>,
 }
 
-impl Stamp {
+impl ClusterHeaderInterceptor {
     pub(super) fn new(cluster_id: Arc<ArcSwapOption<[u8; 16]>>) -> Self {
         Self { cluster_id }
     }
 }
 
-impl Interceptor for Stamp {
+impl Interceptor for ClusterHeaderInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let metadata = request.metadata_mut();
         if let Some(cluster_id) = self.cluster_id.load().as_deref() {

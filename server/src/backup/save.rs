@@ -46,7 +46,7 @@ impl SnapshotSaver {
         let frames = self.frames(pipeline, context).await;
         if let Err(error) = &frames {
             // The request was already audited as successful, so record the failure too.
-            (pipeline.audit_end(&call, context, Err(error.clone()))).await;
+            (pipeline.audit_final_response(&call, context, Err(error.clone()))).await;
         }
         frames
     }

@@ -24,7 +24,7 @@ use tenure_edge::config::{
     LogConfig, LogFormat, LogLevel, NodeName, ProxyTrust, source,
 };
 use tenure_edge::limits::EdgeLimits;
-use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
+use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
 pub use audit::{AuditConfig, AuditDevice};
 pub use aws_seal::AwsKmsSeal;
@@ -96,7 +96,7 @@ impl Config {
                 join_token_required: false,
                 timing: RaftTiming::default(),
                 snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
-                trailing_logs: ENTRIES_KEPT,
+                trailing_logs: TRAILING_ENTRIES,
             },
             api_addr: ApiUrl::new(false, host(listen)?),
             cluster_addr: host(cluster_listen)?,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, HostPort, NodeName, Section, as_address, as_string,
 };
-use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
+use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
 use super::{defaults, keys};
 
@@ -95,7 +95,7 @@ impl StorageDraft {
             join_token_required: false,
             timing: RaftTiming::default(),
             snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
-            trailing_logs: ENTRIES_KEPT,
+            trailing_logs: TRAILING_ENTRIES,
         }
     }
 
@@ -189,7 +189,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
         join_token_required,
         timing,
         snapshot_threshold_bytes: bytes.unwrap_or(SNAPSHOT_LOG_BYTES),
-        trailing_logs: trailing.unwrap_or(ENTRIES_KEPT),
+        trailing_logs: trailing.unwrap_or(TRAILING_ENTRIES),
     })
 }
 

@@ -139,7 +139,7 @@ pub async fn commit(state: &State, rule: TxnPlanner<'_>) -> Result<bool, Error> 
     let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |pinned, view, keys| {
         let context = pinned.context(view, keys, &ttl, &(), None);
         let mut txn = rule(context, &mut SystemRandom)?;
-        quota::apply_tally(view, &mut txn, &mut SystemRandom)?;
+        quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });
     committed.await

@@ -253,6 +253,6 @@ fn plan<'job>(
     let Some(mut step) = job.plan(context, shared, rows)? else {
         return Ok(None);
     };
-    quota::apply_tally(&view, &mut step.txn, &mut SystemRandom)?;
+    quota::update_lease_counts(&view, &mut step.txn, &mut SystemRandom)?;
     Ok(Some((view.into_reads(), step)))
 }

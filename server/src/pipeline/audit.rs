@@ -178,7 +178,7 @@ impl Pipeline {
 
     /// Writes a further response record, for a call that failed after it was audited or whose
     /// stream has closed.
-    pub async fn audit_end(
+    pub async fn audit_final_response(
         &self,
         call: &dyn AnyCall,
         context: &Context,
@@ -286,7 +286,7 @@ async fn revoke_created(state: &State, created: &CreatedRecords) -> Result<(), E
         if txn.is_empty() {
             return Ok(None);
         }
-        quota::apply_tally(view, &mut txn, &mut SystemRandom)?;
+        quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
         Ok(Some(txn))
     });
     committed.await.map(drop)

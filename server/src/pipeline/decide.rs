@@ -71,7 +71,7 @@ impl Pipeline {
             ..pinned.context(&view, keys, &ttl_config, &parameters, context.address())
         };
         let settle_quotas = |mut planned: Planned<CallResponse>| -> Result<_, Error> {
-            quota::apply_tally(&view, &mut planned.txn, &mut SystemRandom)?;
+            quota::update_lease_counts(&view, &mut planned.txn, &mut SystemRandom)?;
             Ok(planned)
         };
         let to_decision =
@@ -137,7 +137,7 @@ impl Pipeline {
             txn.append(planned.txn);
             planned.response
         });
-        quota::apply_tally(&view, &mut txn, &mut SystemRandom)?;
+        quota::update_lease_counts(&view, &mut txn, &mut SystemRandom)?;
         Ok(Decision::Commit(view.into_reads(), txn, response))
     }
 

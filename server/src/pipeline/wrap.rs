@@ -205,7 +205,7 @@ impl Pipeline {
         let committed = self.state.commit(context.deadline, |pinned, view, keys| {
             let token_context = pinned.context(view, keys, &ttl, &(), None);
             let mut planned = wrapping.create_wrapping_token(token_context, &rendered)?;
-            quota::apply_tally(view, &mut planned.txn, &mut SystemRandom)?;
+            quota::update_lease_counts(view, &mut planned.txn, &mut SystemRandom)?;
             wrapped = Some(planned.response);
             Ok(Some(planned.txn))
         });

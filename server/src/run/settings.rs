@@ -51,7 +51,7 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
             election_max_ms: timing.election_max_ms,
         },
         snapshot_log_bytes: config.storage.snapshot_threshold_bytes,
-        entries_kept: config.storage.trailing_logs,
+        trailing_entries: config.storage.trailing_logs,
         clock: Arc::new(SystemClock),
         tls: PeerTlsOptions::default(),
     }

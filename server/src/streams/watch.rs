@@ -67,7 +67,8 @@ impl Streams {
             Err(error) => {
                 let status = Status::from(error);
                 // The request was already audited as successful, so record the failure too.
-                (pipeline.audit_end(&watch_request, &context, Err(status.clone()))).await;
+                (pipeline.audit_final_response(&watch_request, &context, Err(status.clone())))
+                    .await;
                 Err(status)
             }
         }
@@ -130,7 +131,7 @@ impl Streams {
             };
             let result = task.run(&sender).await.map_err(Status::from);
             // Audit the close under the same request ID as the open.
-            (pipeline.audit_end(&task.request, &task.context, result.clone())).await;
+            (pipeline.audit_final_response(&task.request, &task.context, result.clone())).await;
             drop(task);
             streams.on_stream_closed();
             sender.finish(result);

@@ -19,7 +19,7 @@ use serde_json::json;
 use tenure_raft::batch::SubmitError;
 use tenure_raft::clock::WallClock;
 use tenure_raft::node::{JoinCredential, JoinError, Node, NodeConfig, TokensOnly};
-use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES, Timing};
+use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES, Timing};
 use tenure_raft::reads::{Consistency, ReadError};
 use tenure_raft::state::NoObserver;
 use tenure_raft::tls::PeerTlsOptions;
@@ -58,7 +58,7 @@ struct Arguments {
     sealed: bool,
     seeds: Vec<String>,
     snapshot_log_bytes: u64,
-    entries_kept: u64,
+    trailing_entries: u64,
     timing: Timing,
 }
 
@@ -67,7 +67,7 @@ impl Arguments {
         let mut all = std::env::args().skip(1);
         let (mut data, mut name, mut peer, mut control) = (None, None, None, None);
         let (mut sealed, mut seeds) = (false, Vec::new());
-        let (mut snapshot_log_bytes, mut entries_kept) = (SNAPSHOT_LOG_BYTES, ENTRIES_KEPT);
+        let (mut snapshot_log_bytes, mut trailing_entries) = (SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES);
         // Timing must tolerate three nodes, their load and the checks sharing two cores.
         let mut timing = Timing {
             heartbeat_ms: 80,
@@ -87,7 +87,7 @@ impl Arguments {
                 "--seed" => seeds.push(value),
                 "--control" => control = value.parse().ok(),
                 "--snapshot-log-bytes" => snapshot_log_bytes = value.parse().ok()?,
-                "--entries-kept" => entries_kept = value.parse().ok()?,
+                "--entries-kept" => trailing_entries = value.parse().ok()?,
                 "--heartbeat-ms" => timing.heartbeat_ms = value.parse().ok()?,
                 "--election-min-ms" => timing.election_min_ms = value.parse().ok()?,
                 "--election-max-ms" => timing.election_max_ms = value.parse().ok()?,
@@ -102,7 +102,7 @@ impl Arguments {
             sealed,
             seeds,
             snapshot_log_bytes,
-            entries_kept,
+            trailing_entries,
             timing,
         })
     }
@@ -170,7 +170,7 @@ async fn run(arguments: Arguments) -> ExitCode {
         seeds: arguments.seeds,
         timing: arguments.timing,
         snapshot_log_bytes: arguments.snapshot_log_bytes,
-        entries_kept: arguments.entries_kept,
+        trailing_entries: arguments.trailing_entries,
         clock: Arc::clone(&clock) as Arc<dyn WallClock>,
         tls: PeerTlsOptions::default(),
     };

@@ -68,7 +68,7 @@ impl TestCluster {
     ) {
         let committed = self.commit(|context, random| {
             let mut txn = rule(context, random)?;
-            quota::apply_tally(context.view, &mut txn, random)?;
+            quota::update_lease_counts(context.view, &mut txn, random)?;
             Ok::<_, LeaseError>(Plan { txn, response: () })
         });
         committed.unwrap();

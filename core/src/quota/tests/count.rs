@@ -467,7 +467,7 @@ fn only_grants_under_one_quota_contend() {
         };
         let mut random = crate::testing::TestRandom::new(9);
         let mut plan = lease::grant(&permit, request, &mut random).unwrap();
-        crate::quota::apply_tally(&view, &mut plan.txn, &mut random).unwrap();
+        crate::quota::update_lease_counts(&view, &mut plan.txn, &mut random).unwrap();
         let keys = view.into_reads().keys;
         [created, removed].map(|table| keys.iter().any(|key| key.starts_with(&table)))
     };

@@ -39,7 +39,7 @@ pub const SEAL_STATIC: KeyTable = KeyTable {
             "The previous key, during a key change.",
         ),
     ],
-    unsupported: FOREIGN_SEAL_KEYS,
+    unsupported: UNSUPPORTED_SEAL_KEYS,
 };
 
 /// `seal "transit"`.
@@ -93,7 +93,7 @@ pub const SEAL_TRANSIT: KeyTable = KeyTable {
             "Name to verify in the server's certificate.",
         ),
     ],
-    unsupported: FOREIGN_SEAL_KEYS,
+    unsupported: UNSUPPORTED_SEAL_KEYS,
 };
 
 /// `seal "awskms"`.
@@ -139,7 +139,7 @@ pub const SEAL_AWSKMS: KeyTable = KeyTable {
             "Session token for temporary credentials.",
         ),
     ],
-    unsupported: FOREIGN_SEAL_KEYS,
+    unsupported: UNSUPPORTED_SEAL_KEYS,
 };
 
 /// `seal "shamir"`.
@@ -147,7 +147,7 @@ pub const SEAL_SHAMIR: KeyTable = KeyTable {
     stanza: "seal \"shamir\"",
     about: "Unseal with key shares. This is the same as having no `seal` stanza.",
     keys: &[],
-    unsupported: FOREIGN_SEAL_KEYS,
+    unsupported: UNSUPPORTED_SEAL_KEYS,
 };
 
 /// `telemetry`.
@@ -161,11 +161,11 @@ pub const TELEMETRY: KeyTable = KeyTable {
         "Address that serves `/metrics`, without TLS. A bare port, such as `\":9200\"`, \
          binds to loopback.",
     )],
-    unsupported: FOREIGN_TELEMETRY_KEYS,
+    unsupported: UNSUPPORTED_TELEMETRY_KEYS,
 };
 
 /// Seal keys of Vault and OpenBao that Tenure ignores or rejects.
-const FOREIGN_SEAL_KEYS: UnsupportedKeys = &[
+const UNSUPPORTED_SEAL_KEYS: UnsupportedKeys = &[
     (
         "disabled",
         RejectedUnlessFalse("a cluster keeps the seal type that it was initialized with"),
@@ -191,7 +191,7 @@ const FOREIGN_SEAL_KEYS: UnsupportedKeys = &[
 ];
 
 /// Telemetry keys of Vault and OpenBao that Tenure ignores.
-const FOREIGN_TELEMETRY_KEYS: UnsupportedKeys = &[
+const UNSUPPORTED_TELEMETRY_KEYS: UnsupportedKeys = &[
     (
         "prometheus_retention_time",
         Ignored("metrics are retained for the lifetime of the process"),

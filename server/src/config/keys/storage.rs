@@ -4,7 +4,7 @@ use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnles
 use tenure_edge::config::keys::{
     KeyTable, PATH, TEXT, URL, UnsupportedKeys, ValueType, key, needed, no, none,
 };
-use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
+use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
 use crate::config::defaults;
 
@@ -68,12 +68,12 @@ pub const RAFT: KeyTable = KeyTable {
                 *defaults::TRAILING_LOGS_RANGE.start(),
                 *defaults::TRAILING_LOGS_RANGE.end(),
             ),
-            || ENTRIES_KEPT.to_string(),
+            || TRAILING_ENTRIES.to_string(),
             "Number of log entries to retain after a snapshot. Fewer are retained once the \
              log exceeds 128 MiB.",
         ),
     ],
-    unsupported: FOREIGN_STORAGE_KEYS,
+    unsupported: UNSUPPORTED_STORAGE_KEYS,
 };
 
 /// `performance`.
@@ -124,7 +124,7 @@ pub const RETRY_JOIN: KeyTable = KeyTable {
              unsealed.",
         ),
     ],
-    unsupported: FOREIGN_RETRY_JOIN_KEYS,
+    unsupported: UNSUPPORTED_RETRY_JOIN_KEYS,
 };
 
 /// `storage "inmem"`.
@@ -136,7 +136,7 @@ pub const INMEM: KeyTable = KeyTable {
 };
 
 /// Storage keys of Vault and OpenBao that Tenure ignores or rejects.
-const FOREIGN_STORAGE_KEYS: UnsupportedKeys = &[
+const UNSUPPORTED_STORAGE_KEYS: UnsupportedKeys = &[
     ("performance_multiplier", Ignored(RAFT_TUNING)),
     (
         "snapshot_threshold",
@@ -213,7 +213,7 @@ const FOREIGN_STORAGE_KEYS: UnsupportedKeys = &[
 ];
 
 /// `retry_join` keys of Vault and OpenBao that Tenure ignores or rejects.
-const FOREIGN_RETRY_JOIN_KEYS: UnsupportedKeys = &[
+const UNSUPPORTED_RETRY_JOIN_KEYS: UnsupportedKeys = &[
     (
         "auto_join",
         Rejected("add one retry_join stanza for each node; a headless service's DNS names work"),

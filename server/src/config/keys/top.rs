@@ -105,11 +105,11 @@ pub const TOP: KeyTable = KeyTable {
         LOG_LEVEL,
         LOG_FORMAT,
     ],
-    unsupported: FOREIGN_TOP_KEYS,
+    unsupported: UNSUPPORTED_TOP_KEYS,
 };
 
 /// Top-level keys of Vault and OpenBao that Tenure ignores or rejects.
-const FOREIGN_TOP_KEYS: UnsupportedKeys = &[
+const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
     ("ui", Ignored("Tenure has no web UI")),
     (
         "disable_mlock",

@@ -150,7 +150,7 @@ proptest! {
     /// A denied duration is rejected, and a different one is allowed, regardless of its spelling
     /// and field name. An allowed spelling is accepted as written.
     #[test]
-    fn no_spelling_leads_around_a_rule(
+    fn alternate_formats_cannot_bypass_a_rule(
         seconds in prop_oneof![1..100_000u32, (1..48u32).prop_map(|hours| hours * 3600)],
         rule in any::<prop::sample::Index>(),
         sent in any::<prop::sample::Index>(),
