@@ -106,7 +106,10 @@ fn lockout_survives_failover() {
         log_in(&mut http, LOGIN, "right").await?.must_be(403)?;
         wait_until("the lock is committed", COMMIT_TIMEOUT, async || {
             let log = cluster.node(active)?.log_tail();
-            ensure(log.contains("a user is locked"), || log.clone())
+            ensure(
+                log.contains("locked out after too many failed logins"),
+                || log.clone(),
+            )
         })
         .await?;
         cluster.node_mut(active)?.kill();

@@ -359,16 +359,27 @@ fn names(node: &Node) -> Result<Vec<String>, PolicyError> {
 fn ttl(node: &Node) -> Result<Option<Ttl>, PolicyError> {
     let ttl: Result<Ttl, TtlError> = match &node.kind {
         NodeKind::Text(word) if word.text.is_empty() => return Ok(None),
-        NodeKind::Text(word) => word.text.parse(),
+        NodeKind::Text(word) => parse_whole_units(&word.text),
         // Accept any HCL integer syntax, such as hexadecimal.
         NodeKind::Number(number) => match hcl::number(number) {
             Some(Scalar::Integer(seconds)) => seconds.to_string().parse(),
-            _ => number.parse(),
+            _ => parse_whole_units(number),
         },
         _ => return Err(PolicyError::at(node.at, Kind::Type("a duration"))),
     };
     let ttl = ttl.map_err(|e| PolicyError::at(node.at, e))?;
     Ok((!ttl.is_zero()).then_some(ttl))
+}
+
+/// Accepts only whole numbers of days, hours, minutes and seconds. Policies are stored as text, and
+/// nodes of earlier releases could not read one that contains `1.5h` or `1000ms`.
+fn parse_whole_units(text: &str) -> Result<Ttl, TtlError> {
+    let ttl = text.parse()?;
+    let is_allowed = |byte: u8| byte.is_ascii_digit() || b"dhms".contains(&byte);
+    match text.bytes().all(is_allowed) && !text.contains("ms") {
+        true => Ok(ttl),
+        false => Err(TtlError::Malformed),
+    }
 }
 
 fn text(node: &Node) -> Result<&str, PolicyError> {

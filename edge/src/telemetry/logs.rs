@@ -182,6 +182,10 @@ fn filter(level: LogLevel) -> Targets {
         .with_default(dependency_level)
         .with_target("openraft::core::heartbeat", raft_request_level)
         .with_target("openraft::core::raft_core", raft_request_level)
+        .with_target(
+            "openraft::engine::handler::replication_handler",
+            raft_request_level,
+        )
         .with_target("openraft::replication", raft_request_level)
         .with_target(
             "openraft::replication::snapshot_transmitter",

@@ -157,6 +157,7 @@ impl Network {
 
 /// Returns the error for an undecodable response.
 fn malformed(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfig> {
+    tracing::warn!(%error, "failed to decode a Raft peer's response");
     Unreachable::new(error).into()
 }
 

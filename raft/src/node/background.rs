@@ -237,8 +237,12 @@ impl Node {
             peer_address: self.shared.config.peer_address.clone(),
         };
         let response = timeout(POLL_WAIT, client.status(request)).await;
-        let response =
-            response.map_err(|_| Status::deadline_exceeded("the peer did not respond"))??;
+        let response = response.map_err(|_| {
+            // Heartbeats to a frozen peer are cancelled by openraft, so nothing else logs this.
+            let node = self.shared.peers.member(id).map(|member| member.name);
+            tracing::warn!(node, "a Raft peer did not respond within {POLL_WAIT:?}");
+            Status::deadline_exceeded("the peer did not respond")
+        })??;
         let response = response.into_inner();
         self.shared.peers.record_address_hints(&response.found);
         Ok(PeerSample {

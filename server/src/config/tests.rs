@@ -212,7 +212,7 @@ fn invalid_input_is_rejected_with_key_and_line() {
         ),
         (
             top("api_addr = [5]"),
-            "api_addr: must be a string; this is a list",
+            "api_addr: must be a string, but is a list",
         ),
         (
             top("api_addr \"a\" {}"),
@@ -278,11 +278,14 @@ fn invalid_input_is_rejected_with_key_and_line() {
         ),
         (
             top("max_lease_ttl = \"10ms\""),
-            "max_lease_ttl: is less than 1s",
+            "max_lease_ttl: must be at least 1s",
         ),
         (top("max_lease_ttl = -5"), "max_lease_ttl"),
         (top("max_lease_ttl = \"-5s\""), "must not be negative"),
-        (top("max_lease_ttl = 0.5"), "max_lease_ttl: is less than 1s"),
+        (
+            top("max_lease_ttl = 0.5"),
+            "max_lease_ttl: must be at least 1s",
+        ),
         (
             top("telemetry {}\ntelemetry {}"),
             "tenure.hcl:8:11: telemetry: only one telemetry stanza is allowed",
@@ -420,7 +423,7 @@ fn invalid_files_are_rejected() {
     assert!(error(&[("a.json", "[]")]).contains("a.json:1:1: syntax error: expected a key"));
     assert!(error(&[("a.json", "{")]).contains("a.json:1:2: syntax error"));
     let missing = Config::load(&[PathBuf::from("/nonexistent/x.hcl")], &env).unwrap_err();
-    assert!(missing.to_string().contains("cannot be read"));
+    assert!(missing.to_string().contains("failed to read"));
     let big = format!("# {}", "x".repeat(2 << 20));
     assert!(error(&[("a.hcl", &big)]).contains("larger than"));
     // Deep nesting must not overflow the parser's stack.

@@ -108,7 +108,10 @@ impl Sealer {
             let token = match read_token(file).await {
                 Ok(token) => token,
                 Err(error) => {
-                    tracing::debug!(%error, "failed to read the join token file");
+                    // The file may appear later, so this counts as waiting and not as a rejection.
+                    let message =
+                        format!("failed to read join_token_file {}: {error}", file.display());
+                    result = Err(Error::new(Code::Unavailable, "NO_MEMBER_REACHED", message));
                     continue;
                 }
             };

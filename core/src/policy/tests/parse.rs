@@ -17,6 +17,16 @@ fn parse_error(text: &str) -> PolicyError {
 }
 
 #[test]
+fn wrapping_ttls_keep_the_syntax_that_earlier_releases_can_read() {
+    let policy = |ttl: &str| format!("path \"x\" {{ max_wrapping_ttl = {ttl} }}");
+    assert!(parse(&policy("\"1h30m\"")).is_ok());
+    for ttl in ["\"1.5h\"", "\"60000ms\"", "\"60.0s\"", "60.0"] {
+        let error = parse_error(&policy(ttl)).to_string();
+        assert!(error.contains("invalid duration"), "{ttl}: {error}");
+    }
+}
+
+#[test]
 fn accepts_vault_hcl_syntax() {
     let expected =
         parse("path \"a\" { capabilities = [\"read\"] }\npath \"b\" { policy = \"read\" }")

@@ -60,7 +60,7 @@ max_lease_ttl = "876000h"
             "log_file: ignored",
             "performance_multiplier: ignored",
             "autopilot_reconcile_interval: ignored",
-            "retry_join: the name \"third\"",
+            "retry_join: the label \"third\"",
             "leader_tls_servername: ignored",
             "leader_client_key: ignored",
             "tls_disable: is true, so the certificate files are ignored",
@@ -120,7 +120,7 @@ seal "shamir" {}
 }"#,
         warnings: &[
             "ui: ignored",
-            "retry_join: the name \"fifth\"",
+            "retry_join: the label \"fifth\"",
             "listener \"tcp\": telemetry: ignored",
             "127.0.0.1:8200: tls_disable",
             "127.0.0.1:8300: tls_disable",
@@ -143,7 +143,8 @@ storage "raft" { path = "/d" }
 api_addr = "https://{{ GetInterfaceIP `lo` }}:8200"
 "#,
         warnings: &[
-            "tls_cipher_suites: without TLS_RSA_WITH_AES_128_CBC_SHA",
+            "tls_cipher_suites: ignoring unknown or weak cipher suites: \
+             TLS_RSA_WITH_AES_128_CBC_SHA",
             "custom_response_headers: ignored",
         ],
         check: |config| {
