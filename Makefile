@@ -94,7 +94,8 @@ lint: ## clippy; warnings are errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 rustdoc: ## the Rust documentation, into target/doc; warnings and broken links are errors
-	RUSTDOCFLAGS='-D warnings' $(CARGO) doc --locked --workspace --lib --no-deps --document-private-items
+	RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' \
+	  $(CARGO) doc --locked --keep-going --workspace --lib --no-deps --document-private-items
 
 fmt: ## format the code
 	cargo fmt --all

@@ -81,7 +81,7 @@ pub enum NodeKind {
     Null,
     /// `true` or `false`.
     Bool(bool),
-    /// The source text of a number. Parse it with [`number`](super::number).
+    /// The source text of a number. Parse it with [`number`](super::number()).
     Number(String),
     /// A string or a heredoc.
     Text(Word),

@@ -44,7 +44,7 @@ pub struct Txn {
     /// Events that have not been encrypted into a write yet.
     events: Vec<Event>,
     /// The leases and tokens created and removed, for quotas. See
-    /// [`quota::settle`](crate::quota::settle).
+    /// [`quota::update_lease_counts`](crate::quota::update_lease_counts).
     pub(crate) tally: Tally,
 }
 

@@ -2,7 +2,7 @@
 //! crate's own keys, because members, node IDs and join tokens belong to a cluster and not to its
 //! data.
 //!
-//! - [`format`]: the file format, with an incremental encoder and decoder.
+//! - [`mod@format`]: the file format, with an incremental encoder and decoder.
 //! - [`save()`]: streams a view as frames.
 //! - [`staging`]: stores a file's chunks until a restore swaps them in.
 

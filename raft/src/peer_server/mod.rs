@@ -1,6 +1,6 @@
 //! The peer port: the gRPC services that other nodes call.
 //!
-//! Every call first passes [`guard`](self::guard), which limits non-member keys to joining. The
+//! Every call first passes [`guard`], which limits non-member keys to joining. The
 //! caller's identity must come only from the TLS connection.
 
 use std::{future::Future, io, sync::Arc, time::Duration};

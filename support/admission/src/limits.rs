@@ -7,7 +7,7 @@ const CLIENT_SHARE_MIN: usize = 16;
 /// One sixteenth of the capacity is reserved for members and operators.
 const RESERVED_DIVISOR: usize = 16;
 
-/// The slot limits of a [`FairLimiter`].
+/// The slot limits of a [`FairLimiter`](crate::FairLimiter).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotLimits {
     /// The total number of slots.
