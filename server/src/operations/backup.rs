@@ -1,5 +1,9 @@
 //! Authorization for `BackupService`, and `ResumeExpiration`. The snapshot data itself is streamed
 //! by `crate::backup`.
+//!
+//! `plan` computes a call's writes and response without committing them. A `Permit` proves
+//! authorization, and a `Scope` is the caller and the state that the call reads. `effect` is the
+//! work that a call does on the executing node, after any commit.
 
 use tenure_core::{
     state::ExpirationHolds,
@@ -48,7 +52,8 @@ impl Call for v1::ResumeExpirationRequest {
         _permit: &Permit<'_, Administer>,
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        // A restore pauses ("holds") expiration until an operator resumes it.
+        // A restore pauses lease expiration until an operator resumes it. The "hold" is the stored
+        // record of that pause, and its value is the time at which the pause began.
         let held = scope.context.view.get::<ExpirationHolds>(&())?;
         let held = held.ok_or_else(|| {
             let message = "there is nothing to resume: lease expiration is not paused";

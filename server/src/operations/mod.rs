@@ -1,6 +1,7 @@
 //! The pipeline calls, with one file per gRPC service. Each call defines the permission that it
-//! needs, the transaction that it plans, and its effects on the node. Method names, response types
-//! and the list of calls are generated from the proto definitions.
+//! needs, its plan (the writes to commit and the response), and its effect (work on the node after
+//! the commit, such as sealing). Method names, response types and the list of calls are generated
+//! from the proto definitions.
 
 /// Implements the pagination methods of `Call` for a simple list. `$rows` is the response's list
 /// field, and `$name` returns the name of a row.

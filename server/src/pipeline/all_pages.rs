@@ -1,5 +1,8 @@
-//! Assembles an unpaginated list by reading all of its pages from one pinned state. It is a single
-//! call, so the token is identified once and spends one use.
+//! Assembles an unpaginated list by reading all of its pages from one snapshot of the state. It is
+//! a single call, so the token is identified once and spends one use.
+//!
+//! To plan a page is to compute its response. A `Permit` proves authorization, and a `Scope` is the
+//! caller and the state that the call reads.
 
 use prost::Message;
 use tenure_core::{

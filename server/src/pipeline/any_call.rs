@@ -1,4 +1,8 @@
 //! Type-erased calls, so that the pipeline is compiled once instead of once per message type.
+//!
+//! To plan a call is to compute its writes and response without committing them. Its effect is work
+//! on this node after any commit, such as sealing. A `Permit` proves authorization, and a `Scope`
+//! is the caller and the state that the call reads.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,6 +1,6 @@
-//! Audits calls. The request is recorded before it has any effect on this node: before a commit, an
-//! external call or a node-local effect. A request without side effects is recorded together with
-//! its response. No response is returned before it is recorded.
+//! Audits calls. The request is recorded before it has any side effect: before a commit, an
+//! external call, or an action on this node such as sealing it. A request without side effects is
+//! recorded together with its response. No response is returned before it is recorded.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -32,8 +32,8 @@ use crate::{
 };
 
 impl Pipeline {
-    /// Writes a call's request record, only once however often the call is planned. `txn` is the
-    /// transaction that is about to be committed.
+    /// Writes a call's request record, only once however often the call is re-evaluated. `txn` is
+    /// the transaction that is about to be committed.
     ///
     /// # Errors
     /// The record cannot be written, so the call must not proceed.
@@ -61,8 +61,9 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Writes the request record if the decision leads to an external call, a commit, a node-local
-    /// effect or a follow-up.
+    /// Writes the request record if the decision leads to an external call, a commit, an effect (an
+    /// action on this node, such as sealing it) or a follow-up (work in an external system after
+    /// any commit, such as creating a credential).
     ///
     /// # Errors
     /// The record cannot be written, so the call must not proceed.

@@ -1,6 +1,7 @@
-//! The [`Call`] trait. A call is a request message that declares the access it needs, plans its
-//! writes and its response, and may have a node-local effect after the commit. A plan must read
-//! state only through its permit.
+//! The [`Call`] trait. A call is a request message that declares the access it needs and has a
+//! plan: a function that computes its writes and response without committing them. It may also have
+//! a node-local effect: work on this node after the commit, such as sealing. A plan must read state
+//! only through its permit: the proof of authorization, which carries the state that was checked.
 
 use futures_util::future::BoxFuture;
 use tenure_backends::external_call::ExternalCalls;

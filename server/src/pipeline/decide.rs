@@ -1,5 +1,6 @@
-//! Decides a call on one pinned state: identifies the token, authorizes and plans the call, and
-//! spends a token use. Nothing here writes or waits.
+//! Decides a call on one pinned state (a snapshot): identifies the token, authorizes the call,
+//! plans it (computes its writes and response), and spends a token use. Nothing here writes or
+//! waits. A `Scope` is the caller and the state that the call reads.
 
 use tenure_backends::external_call::{ExternalCall, ExternalCalls};
 use tenure_core::{
@@ -46,7 +47,8 @@ impl Pipeline {
         state: (&Pinned, &Unsealed),
         calls: &mut ExternalCalls,
     ) -> Result<Decision, Error> {
-        // Discard the follow-up from the previous planning attempt.
+        // Discard the follow-up (external work to run after the commit) from the previous planning
+        // attempt.
         calls.take_follow_up();
         let decision = self.authenticate_and_plan(call, context, state, calls);
         match calls.take_pending() {

@@ -19,7 +19,7 @@ pub(super) struct DeferredResponse {
 }
 
 impl Pipeline {
-    /// Defers a call's planned response.
+    /// Defers the response that was computed before the commit, which still lacks the secret.
     pub(super) fn defer_response(
         &self,
         call: &dyn AnyCall,

@@ -1,4 +1,5 @@
-//! Runs a call's node-local effect, such as sealing the node, after its plan has committed.
+//! Runs a call's node-local effect: work on this node, such as sealing it, that runs after the
+//! call's writes, if any, have committed.
 
 use super::{AnyCall, CallResponse, Context, EffectContext, Pipeline, ShareCharge};
 use crate::{error::Error, requester::Requester};

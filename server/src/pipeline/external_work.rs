@@ -1,6 +1,6 @@
 //! Executes the work that a call needs outside the state: calls to external systems, and CPU-heavy
 //! computations. Computations run in two bounded pools, one for slow and one for short work, shared
-//! fairly between client addresses. No state is pinned meanwhile.
+//! fairly between client addresses. No snapshot of the state is kept open meanwhile.
 
 use std::{sync::Arc, time::Duration};
 

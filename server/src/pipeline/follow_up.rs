@@ -1,6 +1,6 @@
-//! The work that a call does in external systems after its transaction has committed, such as
-//! creating a credential or waiting for its revocation. Creation runs in its own task, so that it
-//! completes even if the caller disconnects.
+//! Runs a call's follow-up: the work that it does in external systems after its transaction has
+//! committed, such as creating a credential or waiting for its revocation. Creation runs in its own
+//! task, so that it completes even if the caller disconnects.
 
 use std::{
     sync::{

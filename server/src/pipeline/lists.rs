@@ -9,7 +9,8 @@ use tonic::Code;
 use super::{Call, ListOptions, ListWindow, Planned, Scope, all_pages};
 use crate::error::Error;
 
-/// Plans a call whose response is a list.
+/// Computes ("plans") the response of a list call. `permit` proves authorization, and `scope` is
+/// the caller and the state that the call reads.
 ///
 /// # Errors
 /// The error to return to the caller.

@@ -1,5 +1,5 @@
-//! The request pipeline, which authorizes, plans and commits every call. The API adapters and
-//! forwarding all go through it; there is no other path.
+//! The request pipeline, which authorizes every call, plans it (computes its writes and response)
+//! and commits it. The API adapters and forwarding all go through it; there is no other path.
 //!
 //! | Stage | Runs in | Code |
 //! |---|---|---|
@@ -13,8 +13,12 @@
 //! A plan that needs the result of an external call stops, and runs again once `external_work.rs`
 //! has the result. A standby forwards a call as soon as it finds that the active node is needed.
 //!
-//! A call is planned on a pinned view, which records everything it reads. If any of that changes
-//! before the transaction is sequenced, the call is planned again, until its deadline.
+//! A call is planned on a pinned view: a snapshot of the state that records everything the call
+//! reads. If any of that changes before the transaction is sequenced, the call is planned again,
+//! until its deadline.
+//!
+//! After the commit, a call may have a follow-up (work in an external system, such as creating a
+//! credential) and a node-local effect (work on this node, such as sealing it).
 
 mod all_pages;
 mod any_call;

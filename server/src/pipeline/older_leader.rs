@@ -23,7 +23,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 pub const UNKNOWN_FORWARDED_METHOD: &str = "no call of this name is forwarded";
 
 impl Pipeline {
-    /// Plans the call without committing it if the leader runs an older release.
+    /// Evaluates the call as a dry run, committing nothing, if the leader runs an older release.
     ///
     /// # Errors
     /// The call needs a higher cluster version. Every other outcome is left to the active node.

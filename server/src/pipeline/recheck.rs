@@ -1,5 +1,7 @@
 //! Checks that a caller's token is still valid and authorized, for work that outlasts its call,
 //! such as a stream. These checks write nothing and spend no token use.
+//!
+//! Each check gets a `Scope`: the caller and a snapshot of the state.
 
 use std::time::Duration;
 

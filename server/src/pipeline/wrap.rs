@@ -92,7 +92,8 @@ pub(super) struct ResponseWrapper {
 }
 
 impl ResponseWrapper {
-    /// Plans the wrapping token for a response. An empty response is returned unwrapped.
+    /// Returns the uncommitted writes that create a wrapping token for a response, and the wrapped
+    /// response. An empty response is returned unwrapped.
     pub(super) fn wrap(
         &self,
         token_context: token::Context<'_>,
@@ -158,7 +159,8 @@ impl Pipeline {
         })
     }
 
-    /// Adds wrapping to a planned call, if the caller requested it.
+    /// Adds wrapping to a call's plan (its uncommitted writes and its response), if the caller
+    /// requested it.
     pub(super) fn wrap(
         &self,
         call: &dyn AnyCall,
@@ -169,9 +171,9 @@ impl Pipeline {
         let Some(wrapping) = self.wrapping(call, context) else {
             return Ok(planned);
         };
-        // An effect produces its response after the commit, and it is wrapped separately then. That
-        // can fail, so responses that cannot be requested again, such as key shares and root
-        // tokens, cannot be wrapped.
+        // An effect (work on this node) produces its response after the commit, and that response
+        // is wrapped separately then. That can fail, so responses that cannot be requested again,
+        // such as key shares and root tokens, cannot be wrapped.
         if self.has_effect(call, context) {
             return match self.state.node.is_active() && call.share_charge().is_none() {
                 true => Ok(planned),
