@@ -42,7 +42,7 @@ use crate::{
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause for this many times a scan's duration, so that scanning takes at most 5% of the time.
 const PAUSE_FACTOR: u32 = 20;
-/// The timeout for one step.
+/// The timeout for one state read or database login check.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time reserved for the commit that records an attempt's outcome.
 const FINAL_COMMIT_MS: u64 = 2_000;

@@ -56,7 +56,7 @@ fn credentials_work_until_their_lease_is_revoked() {
                 .must_be(204)?;
             wait_until("AWS rejects the key", AWS_TIMEOUT, async || {
                 ensure(!moto.grants_read_access(&credentials)?, || {
-                    "it works".into()
+                    "the revoked key is still accepted".into()
                 })
             })
             .await?;
@@ -90,7 +90,7 @@ fn credentials_work_until_their_lease_is_revoked() {
                 .must_be(204)?;
             ensure(
                 !moto.grants_read_access(&credentials)? && moto.users()?.is_empty(),
-                || "it is still there".into(),
+                || "the key or its user remains after revocation".into(),
             )?;
 
             // POST also issues credentials, and unmounting revokes them.
@@ -104,7 +104,7 @@ fn credentials_work_until_their_lease_is_revoked() {
                 .must_be(204)?;
             ensure(
                 !moto.grants_read_access(&credentials)? && moto.users()?.is_empty(),
-                || "the mount left it".into(),
+                || "the key or its user remains after the unmount".into(),
             )
         },
     );
@@ -157,7 +157,9 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             .await?
             .must_be(200)?;
         let new = rotated.text("/data/access_key")?;
-        ensure(new != moto.admin.id, || "it is the old one".into())?;
+        ensure(new != moto.admin.id, || {
+            "rotate-root returned the old access key".into()
+        })?;
         let old = moto.run(&moto.admin, "client('iam').list_users()").err();
         ensure(
             old.is_some_and(|old| old.contains("InvalidClientTokenId")),

@@ -48,7 +48,7 @@ async fn register_one(
     Ok((token, accessor, lease))
 }
 
-/// Waits until `wanted` is reported as gone, and returns how long that took.
+/// Waits until `expected` is reported as gone, and returns how long that took.
 async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> Outcome<Duration> {
     let started = Instant::now();
     let reading = async {
@@ -65,7 +65,7 @@ async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> Outcome
 }
 
 /// A revocation through any node is reported through the watch, long before the next renewal.
-/// Everything else is renewed past its TTL. Without a login, one of the tokens opens the streams,
+/// Everything else is renewed past its TTL. With no auto-auth token, a tracked token authenticates the streams,
 /// and another takes over when it is revoked.
 #[test]
 fn revocation_through_any_node_is_reported() {
@@ -148,7 +148,9 @@ fn ten_thousand_tokens_survive_failover() {
             "all have outlived their TTL",
             TTL_WAIT_TIMEOUT,
             async || {
-                ensure(!reader.is_finished(), || "one is gone".into())?;
+                ensure(!reader.is_finished(), || {
+                    "a token or lease expired or was revoked".into()
+                })?;
                 let lived = all_there.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
                 ensure(lived, || "not yet".into())
             },
