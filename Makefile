@@ -6,7 +6,7 @@ DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help release install dist test-dist demo demo-agent test test-unit test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
+.PHONY: help release install dist test-dist demo demo-agent test test-unit test-slow test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
 	bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -34,7 +34,7 @@ demo-agent: ## the agent: login, a leased database user, caching, revocation
 	$(CARGO) build --locked --no-default-features -p tenure-cli -p tenure-tests --bin tenure --bin demo_agent
 	"$${CARGO_TARGET_DIR:-target}/debug/demo_agent"
 
-test: ## all tests: units, properties, crash tests, clusters of real processes
+test: ## the main suite: units, properties, crash tests, clusters of real processes
 	.ci/stage tools $(MAKE) test-setup
 	.ci/stage schemas $(MAKE) test-deploy test-proto
 	.ci/stage build $(CARGO) build --locked --workspace --all-targets
@@ -46,6 +46,10 @@ test: ## all tests: units, properties, crash tests, clusters of real processes
 
 test-unit: ## the unit tests only; needs neither Python nor PostgreSQL
 	.ci/nextest --lib
+
+test-slow: test-setup ## the input sweeps and timing measurements that make test leaves out (about 5 minutes)
+	$(CARGO) build --locked --workspace --all-targets
+	.ci/nextest --ignore-default-filter -E 'not default()'
 
 test-setup:
 	.ci/setup --tests >/dev/null
