@@ -13,7 +13,7 @@ use openraft::{
 use tenure_proto::internal as wire;
 use tokio::time::Instant;
 
-use super::{Core, Node};
+use super::{Active, Core, Node};
 use crate::{
     batch::{Rejection, Sequencer, SubmitError, propose},
     limits::FORMAT,
@@ -25,14 +25,6 @@ use crate::{
 const OPENING_WAIT: Duration = Duration::from_secs(5);
 /// Delay before a rejected opening entry is proposed again.
 const OPENING_RETRY: Duration = Duration::from_millis(2);
-
-/// One activation of this node.
-pub(crate) struct Active {
-    pub(super) term: u64,
-    /// Cluster time of the activation.
-    pub(super) since_ms: u64,
-    pub(super) sequencer: Sequencer,
-}
 
 /// An error from activating a leader.
 #[derive(Debug, thiserror::Error)]

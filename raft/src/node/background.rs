@@ -12,7 +12,7 @@ use tokio::{
 };
 use tonic::Status;
 
-use super::{Core, Leadership, Node, status::PeerSample};
+use super::{Core, Leadership, Node, sample::PeerSample};
 use crate::{
     clock::SKEW_YIELD_MS,
     limits::{LOG_BYTES_MAX, TRAILING_LOG_BYTES},

@@ -13,12 +13,14 @@ mod cluster_version;
 mod duplicate;
 mod hand_over;
 mod join;
+mod join_gate;
 mod join_token;
 mod membership;
 mod names;
 mod peer;
 mod quorum;
 mod restore;
+mod sample;
 mod start;
 mod status;
 mod watchdog;
@@ -44,11 +46,13 @@ pub use self::{
     active::ActivateError,
     cluster_version::{RaiseError, RaisedVersion},
     hand_over::HandOverError,
-    join::{ChallengeSolver, JoinCredential, JoinError, JoinGate, TokensOnly},
+    join::{ChallengeSolver, JoinCredential, JoinError},
+    join_gate::{JoinGate, TokensOnly},
     membership::RemoveError,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, VerifiedBackup},
-    status::{MemberStatus, NodeStatus, SAMPLE_AGE_MAX},
+    sample::SAMPLE_AGE_MAX,
+    status::{MemberStatus, NodeStatus},
 };
 pub use crate::files::DiskSpace;
 use crate::{
@@ -154,7 +158,7 @@ pub(crate) struct Shared {
     initializing: tokio::sync::Mutex<()>,
     unsealed: AtomicBool,
     transferring: AtomicBool,
-    active: ArcSwapOption<active::Active>,
+    active: ArcSwapOption<Active>,
     proposed: SharedProposedCounts,
     /// Serializes activations. Holds the previous sequencer, which may still be proposing after it
     /// was removed from `active`.
@@ -166,7 +170,7 @@ pub(crate) struct Shared {
     name_conflict_logged: Mutex<Option<Instant>>,
     /// Serializes restores, including their cleanup.
     restoring: Arc<tokio::sync::Mutex<()>>,
-    samples: Mutex<BTreeMap<NodeId, status::PeerSample>>,
+    samples: Mutex<BTreeMap<NodeId, sample::PeerSample>>,
     /// The latest disk space sample, if the disk responded.
     disk: Mutex<Option<DiskSpace>>,
     /// Boot time at which a leader was last known to have a quorum.
@@ -194,6 +198,14 @@ pub(crate) struct Core {
     clock: Arc<ClusterClock>,
     reads: Reads,
     started: Instant,
+}
+
+/// One activation of this node.
+struct Active {
+    term: u64,
+    /// Cluster time of the activation.
+    since_ms: u64,
+    sequencer: Sequencer,
 }
 
 impl Node {
@@ -350,7 +362,7 @@ impl Shared {
         }
     }
 
-    fn samples(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, status::PeerSample>> {
+    fn samples(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, sample::PeerSample>> {
         self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

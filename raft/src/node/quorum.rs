@@ -8,7 +8,7 @@ use std::{
 
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 
-use super::{Core, Node, status::SAMPLE_AGE_MAX};
+use super::{Core, Node, sample::SAMPLE_AGE_MAX};
 
 /// The quorum counts as lost after this long without evidence of one. A normal election is shorter.
 pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;

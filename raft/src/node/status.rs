@@ -3,12 +3,16 @@
 use std::{
     io,
     sync::{PoisonError, atomic::Ordering},
-    time::Duration,
 };
 
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{Core, Node, Quorum, background::POLL_EVERY, cluster_version::announced};
+use super::{
+    Core, Node, Quorum,
+    background::POLL_EVERY,
+    cluster_version::announced,
+    sample::{PeerSample, SAMPLE_AGE_MAX},
+};
 use crate::batch::{self, ProposedCounts};
 use crate::files;
 use crate::limits::CLUSTER_VERSION;
@@ -16,32 +20,6 @@ use crate::{
     files::DiskSpace,
     types::{Member, NodeId, Revision},
 };
-
-/// A peer's most recent status response.
-#[derive(Clone, Debug)]
-pub(crate) struct PeerSample {
-    /// Its wall clock, in milliseconds since the Unix epoch.
-    pub wall_ms: u64,
-    /// Local boot time at which the response arrived.
-    pub at: Duration,
-    pub unsealed: bool,
-    pub applied_index: u64,
-    pub last_log_index: u64,
-    pub version: String,
-    /// The raw field: 0 from a release without cluster versions.
-    pub supported_cluster_version: u32,
-    /// Free bytes on its disk, if reported.
-    pub disk_free: Option<u64>,
-    /// Its advertised peer address, or empty if not reported.
-    pub peer_address: String,
-    pub api_address: String,
-    /// Whether it is a leader with a quorum, if reported.
-    pub leads: Option<bool>,
-    /// Whether an fsync of its log is overdue.
-    pub disk_stalled: bool,
-    /// Addresses at which it has found this node's key.
-    pub own_addresses: Vec<String>,
-}
 
 /// A member as this node sees it.
 #[derive(Clone, Debug)]
@@ -106,9 +84,6 @@ pub struct NodeStatus {
     /// All members.
     pub members: Vec<MemberStatus>,
 }
-
-/// A peer's status counts as unknown once it is older than this.
-pub const SAMPLE_AGE_MAX: Duration = Duration::from_secs(3);
 
 impl Node {
     /// Returns the status of this node and its cluster, or `None` if the node is uninitialized.

@@ -1,0 +1,33 @@
+//! What this node last heard from a peer. The background task polls for it, and status reports and
+//! the quorum check read it.
+
+use std::time::Duration;
+
+/// A peer's status counts as unknown once it is older than this.
+pub const SAMPLE_AGE_MAX: Duration = Duration::from_secs(3);
+
+/// A peer's most recent status response.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerSample {
+    /// Its wall clock, in milliseconds since the Unix epoch.
+    pub wall_ms: u64,
+    /// Local boot time at which the response arrived.
+    pub at: Duration,
+    pub unsealed: bool,
+    pub applied_index: u64,
+    pub last_log_index: u64,
+    pub version: String,
+    /// The raw field: 0 from a release without cluster versions.
+    pub supported_cluster_version: u32,
+    /// Free bytes on its disk, if reported.
+    pub disk_free: Option<u64>,
+    /// Its advertised peer address, or empty if not reported.
+    pub peer_address: String,
+    pub api_address: String,
+    /// Whether it is a leader with a quorum, if reported.
+    pub leads: Option<bool>,
+    /// Whether an fsync of its log is overdue.
+    pub disk_stalled: bool,
+    /// Addresses at which it has found this node's key.
+    pub own_addresses: Vec<String>,
+}
