@@ -23,7 +23,10 @@ use tenure_proto::internal;
 use tokio::sync::watch;
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
-use super::{Network, malformed, wire};
+use super::{
+    client::{Network, malformed},
+    wire,
+};
 use crate::{
     limits::APPEND_STALL_MS,
     peer_server::HEARTBEAT_HEADER,

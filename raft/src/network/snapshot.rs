@@ -24,7 +24,10 @@ use tokio::{
 };
 use tonic::{Response, Status};
 
-use super::{Network, malformed, wire};
+use super::{
+    client::{Network, malformed},
+    wire,
+};
 use crate::{
     limits::{SNAPSHOT_IDLE_MS, SNAPSHOT_INSTALL_MS},
     peers::TrafficClass,
