@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rocksdb::{DB, ReadOptions, Snapshot};
-use thiserror::Error;
 
+pub use crate::state::error::ViewError;
 use crate::{
     codec::CodecError,
     limits::BACKUP_READ_AHEAD_BYTES,
@@ -21,20 +21,6 @@ pub const RECORD_FORMAT: u8 = 1;
 pub const RECORD_HEADER_BYTES: usize = 1 + 8 + 8;
 /// Maximum size of the keys and payloads that [`View::scan`] returns, excluding the last row.
 pub const SCAN_BYTES_MAX: usize = 16 << 20;
-
-/// An error from reading a view.
-#[derive(Debug, Error)]
-pub enum ViewError {
-    /// A snapshot replaced this view's state. Open a new view.
-    #[error("the state was replaced by a snapshot")]
-    GenerationReplaced,
-    /// A record cannot be decoded by this build.
-    #[error(transparent)]
-    Codec(#[from] CodecError),
-    /// A RocksDB or disk error.
-    #[error("state: {0}")]
-    Rocks(#[from] rocksdb::Error),
-}
 
 /// The state at one applied index. Cheap to clone; reads may touch the disk.
 #[derive(Clone)]

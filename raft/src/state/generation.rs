@@ -13,14 +13,16 @@ use prost::Message;
 use rocksdb::{Cache, DB};
 use tenure_proto::internal;
 
-use super::{AppliedInfo, Closer, StateError, keys};
+use super::{
+    closer::Closer,
+    error::{StateError, ViewError},
+    keys,
+};
 use crate::{
-    codec::{self, CodecError},
-    files,
+    codec, files,
     limits::BASELINE_CLUSTER_VERSION,
     rocks,
     types::{LogId, Revision, StoredMembership},
-    view::ViewError,
 };
 
 /// Counts the state rows read on this node, across all generations.
@@ -135,6 +137,21 @@ impl Drop for Generation {
     }
 }
 
+/// The state's applied position. All zero before the first entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AppliedInfo {
+    /// Index of the last applied entry.
+    pub index: u64,
+    /// Term of the last applied entry.
+    pub term: u64,
+    /// Revision of the last transaction.
+    pub revision: Revision,
+    /// Cluster time, milliseconds since the epoch.
+    pub time_ms: u64,
+    /// Cluster time's offset from the voters' wall clocks, in milliseconds. Negative means behind.
+    pub time_ahead_ms: i64,
+}
+
 /// The stored applied position of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AppliedRecord {
@@ -232,11 +249,5 @@ fn check_cluster(found: &[u8], cluster_id: &[u8; 16]) -> Result<(), StateError> 
     match found == cluster_id {
         true => Ok(()),
         false => Err(StateError::OtherCluster),
-    }
-}
-
-impl From<CodecError> for StateError {
-    fn from(error: CodecError) -> Self {
-        Self::View(ViewError::Codec(error))
     }
 }

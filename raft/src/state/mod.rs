@@ -9,8 +9,10 @@
 
 mod apply;
 mod closer;
+pub(crate) mod error;
 mod generation;
 mod install;
+pub(crate) mod keys;
 mod machine;
 mod open;
 mod swap;
@@ -18,7 +20,6 @@ mod swap;
 mod tests;
 
 use std::{
-    io,
     os::unix::fs::FileExt,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -27,86 +28,23 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use rocksdb::Cache;
-use thiserror::Error;
 use tokio::sync::watch;
 
 use self::closer::Closer;
 pub(crate) use self::generation::{AppliedRecord, Generation, RowsRead, inspect, read_applied};
-pub use self::machine::{SnapshotBuilder, StateMachine};
+pub use self::{
+    error::StateError,
+    generation::AppliedInfo,
+    machine::{SnapshotBuilder, StateMachine},
+};
 use crate::{
     snapshot::SnapshotDir,
     types::{LogId, Revision, StoredMembership},
     view::{View, ViewError},
 };
 
-/// Metadata keys. Records use the tags 1 (this crate), 2 (the application layer) and 3 (staged
-/// restore chunks).
-pub(crate) mod keys {
-    /// Tag of the metadata keys.
-    pub const TAG: u8 = 0;
-    /// An encoded `Applied`.
-    pub const APPLIED: &[u8] = b"\x00applied";
-    /// An encoded `StoredMembership`.
-    pub const MEMBERSHIP: &[u8] = b"\x00membership";
-    /// The 16-byte cluster ID.
-    pub const CLUSTER: &[u8] = b"\x00cluster";
-}
-
-/// An error from opening or using the state.
-#[derive(Debug, Error)]
-pub enum StateError {
-    /// The state has another cluster's ID, or none.
-    #[error("the state belongs to another cluster")]
-    OtherCluster,
-    /// Generations exist, but the file that names the current one does not.
-    #[error(
-        "state/CURRENT is missing or unreadable; empty the data directory and join the \
-         cluster as a new node"
-    )]
-    CurrentLost,
-    /// The current generation's directory is missing.
-    #[error("state/{0} is missing; empty the data directory and join the cluster as a new node")]
-    GenerationLost(String),
-    /// A snapshot's content does not match its metadata.
-    #[error("the snapshot's content does not match its metadata")]
-    SnapshotMismatch,
-    /// A staged backup differs from the one that was verified.
-    #[error("failed to restore the staged backup: {0}")]
-    Staged(String),
-    /// A read failed, or the state is being replaced.
-    #[error(transparent)]
-    View(#[from] ViewError),
-    /// A RocksDB error.
-    #[error("state: {0}")]
-    Rocks(#[from] rocksdb::Error),
-    /// A file operation failed.
-    #[error("state: {0}")]
-    Io(#[from] io::Error),
-}
-
-impl From<StateError> for io::Error {
-    fn from(error: StateError) -> Self {
-        match error {
-            StateError::Io(error) => error,
-            other => Self::other(other),
-        }
-    }
-}
-
-/// The state's applied position. All zero before the first entry.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AppliedInfo {
-    /// Index of the last applied entry.
-    pub index: u64,
-    /// Term of the last applied entry.
-    pub term: u64,
-    /// Revision of the last transaction.
-    pub revision: Revision,
-    /// Cluster time, milliseconds since the epoch.
-    pub time_ms: u64,
-    /// Cluster time's offset from the voters' wall clocks, in milliseconds. Negative means behind.
-    pub time_ahead_ms: i64,
-}
+/// The file that names the current generation.
+const CURRENT_FILE: &str = "CURRENT";
 
 /// Receives every change before it becomes visible to readers.
 pub trait ApplyObserver: Send + Sync + 'static {
@@ -284,7 +222,7 @@ impl State {
     /// Performs a small disk read, bypassing the page cache where possible. Blocks indefinitely on
     /// a hung disk, so call it on a blocking thread with a timeout.
     pub fn probe(&self) -> Result<(), StateError> {
-        let file = std::fs::File::open(self.inner.dirs.state.join(open::CURRENT_FILE))?;
+        let file = std::fs::File::open(self.inner.dirs.state.join(CURRENT_FILE))?;
         // This is only a hint. If it is ignored, the read is served from the page cache.
         let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         let mut byte = [0];

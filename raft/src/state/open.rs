@@ -10,12 +10,11 @@ use rocksdb::Cache;
 use tokio::sync::watch;
 
 use super::{
-    ApplyObserver, Closer, Dirs, Generation, Inner, RowsRead, State, StateError, generation,
+    ApplyObserver, CURRENT_FILE, Closer, Dirs, Generation, Inner, RowsRead, State, StateError,
+    generation,
 };
 use crate::{files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
 
-/// The file that names the current generation.
-pub(super) const CURRENT_FILE: &str = "CURRENT";
 const GENERATION_PREFIX: &str = "gen-";
 const FIRST_GENERATION: u64 = 1;
 

@@ -1,7 +1,7 @@
 //! Tests of the state: what apply writes and rejects, view isolation, and crash recovery.
 
 use std::{
-    fs,
+    fs, io,
     path::Path,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
