@@ -1,0 +1,92 @@
+{{/* The server's configuration file. */}}
+{{- define "tenure.config" -}}
+{{- $server := .Values.server -}}
+{{- $custom := include "tenure.ha" . | empty | ternary $server.standalone.config $server.ha.raft.config -}}
+{{- if $custom }}{{ tpl $custom . | trim }}{{ else }}{{ include "tenure.config.base" . }}{{ end }}
+{{- if $server.audit.enabled }}
+
+audit "file" "file" {
+  options {
+    file_path = {{ ternary (printf "%s/audit.log" $server.auditStorage.mountPath) "stdout" $server.auditStorage.enabled | quote }}
+  }
+}
+{{- end }}
+{{- range $name, $schedule := $server.backups.schedules }}
+
+snapshot_auto {{ quote $name }} {
+  {{- if and (eq $schedule.storage_type "local") (not $schedule.path_prefix) }}
+  path_prefix = "/var/backups/tenure"
+  {{- end }}
+  {{- range $key, $value := $schedule }}
+  {{ $key }} = {{ toRawJson $value }}
+  {{- end }}
+}
+{{- end }}
+{{- with $server.extraConfig }}
+
+{{ tpl . $ | trim }}
+{{- end }}
+{{- end }}
+
+{{- define "tenure.config.base" -}}
+{{- $name := include "tenure.fullname" . -}}
+# [::] listens on all IPv4 and IPv6 addresses. Use 0.0.0.0 if the kernel has IPv6 disabled.
+listener "tcp" {
+  address         = "[::]:8200"
+  cluster_address = "[::]:8201"
+  # Serves only health checks, without TLS, because the kubelet's gRPC probes do not support TLS.
+  health_address  = "[::]:8202"
+  {{- if .Values.global.tlsDisable }}
+  tls_disable     = true
+  {{- else }}
+  tls_cert_file   = "/etc/tenure/tls/tls.crt"
+  tls_key_file    = "/etc/tenure/tls/tls.key"
+  {{- end }}
+}
+
+storage "raft" {
+  # Use a subdirectory of the volume. The server creates it and restricts its permissions, which
+  # it cannot do for the volume's root directory.
+  path = "{{ .Values.server.dataStorage.mountPath }}/data"
+  {{- if include "tenure.ha" . }}
+  # List every node, including this one. A node that has no cluster yet tries them all.
+  {{- range until (int (include "tenure.replicas" .)) }}
+  retry_join { leader_peer_addr = "{{ $name }}-{{ . }}.{{ $name }}-internal:8201" }
+  {{- end }}
+  {{- end }}
+}
+
+# Metrics contain no secrets and are served without TLS. The NetworkPolicy restricts access.
+telemetry {
+  prometheus_address = "[::]:9200"
+}
+{{- if include "tenure.discovery" . }}
+
+service_registration "kubernetes" {}
+{{- end }}
+
+cluster_name = {{ quote $name }}
+log_level    = {{ .Values.server.logLevel | default "info" | quote }}
+log_format   = {{ .Values.server.logFormat | default "json" | quote }}
+{{- end }}
+
+{{/* The configuration without comments, for the templates that inspect it. */}}
+{{- define "tenure.config.settings" -}}
+{{ regexReplaceAll `(?ms)^\s*(/\*.*?\*/|(#|//)[^\n]*)` (include "tenure.config" .) "" }}
+{{- end }}
+
+{{/* Ignores the generated retry_join lines, so that scaling restarts no pod. */}}
+{{- define "tenure.config.checksum" -}}
+{{ regexReplaceAll `\s*retry_join \{ leader_peer_addr = "[^"]*" \}` (include "tenure.config.settings" .) "" | sha256sum }}
+{{- end }}
+
+{{/* Whether pods unseal themselves. A disabled seal means a migration, which needs key holders. */}}
+{{- define "tenure.autoUnseal" -}}
+{{- $config := include "tenure.config.settings" . -}}
+{{- $seals := regexReplaceAll `seal\s+"shamir"` $config "" -}}
+{{- if and (regexMatch `(?m)^\s*seal\s+"` $seals) (not (regexMatch `\bdisabled\s*=\s*"?true` $config)) }}true{{ end -}}
+{{- end }}
+
+{{- define "tenure.updateStrategy" -}}
+{{ .Values.server.updateStrategyType | default (include "tenure.autoUnseal" . | empty | ternary "OnDelete" "RollingUpdate") }}
+{{- end }}

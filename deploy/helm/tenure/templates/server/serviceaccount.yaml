@@ -1,0 +1,11 @@
+{{- if and (include "tenure.server.enabled" .) .Values.server.serviceAccount.create -}}
+# Tenure authenticates to the Kubernetes API with this account's token. The token is mounted only in
+# pods that opt in, as the StatefulSet's do.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "tenure.metadata" (list . (include "tenure.serviceAccount" .) (include "tenure.fullname" .)) | nindent 2 }}
+    {{- with .Values.server.serviceAccount.extraLabels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "tenure.fields" (list . 2 (pick .Values.server.serviceAccount "annotations")) }}
+automountServiceAccountToken: false
+{{- end }}

@@ -1,0 +1,71 @@
+{{- /* Rejects combinations of values that values.schema.json cannot explain. Renders nothing. */}}
+{{- $server := .Values.server }}
+{{- $name := include "tenure.fullname" . }}
+{{- if gt (len $name) 48 }}
+  {{- fail (printf "the name %s is longer than 48 characters: set fullnameOverride" $name) }}
+{{- end }}
+{{- if and (eq .Values.tls.source "cert-manager") (not .Values.tls.certManager.issuerRef.name) }}
+  {{- fail "tls.source=cert-manager needs tls.certManager.issuerRef.name" }}
+{{- end }}
+{{- if and (ne .Values.tls.source "cert-manager") (compact (values .Values.tls.certManager)) }}
+  {{- fail "tls.certManager needs tls.source=cert-manager" }}
+{{- end }}
+{{- if and (eq .Values.tls.source "secret") (or .Values.tls.extraDnsNames .Values.tls.extraIpAddresses) }}
+  {{- fail "tls.extraDnsNames and tls.extraIpAddresses cannot change a certificate that you provide" }}
+{{- end }}
+
+{{- if include "tenure.injector.enabled" . }}
+  {{- $certs := .Values.injector.certs }}
+  {{- if and (not $certs.secretName) (or $certs.caBundle (ne $certs.certName "tls.crt") (ne $certs.keyName "tls.key")) }}
+    {{- fail "injector.certs.caBundle, certName and keyName need injector.certs.secretName" }}
+  {{- end }}
+  {{- if not (or (include "tenure.externalAddr" .) (and (include "tenure.server.enabled" .) $server.service.enabled)) }}
+    {{- fail "the injector needs server.enabled and server.service.enabled, or global.externalVaultAddr" }}
+  {{- end }}
+{{- end }}
+
+{{- if include "tenure.server.enabled" . }}
+  {{- $ha := include "tenure.ha" . }}
+  {{- if and (ne (toString $server.ha.enabled) "-") (eq (toString $server.ha.enabled) (toString $server.standalone.enabled)) }}
+    {{- fail "enable exactly one of server.ha.enabled and server.standalone.enabled" }}
+  {{- end }}
+  {{- if and $ha $server.standalone.config }}
+    {{- fail "server.standalone.config needs server.standalone.enabled=true" }}
+  {{- end }}
+  {{- if and (not $ha) $server.ha.raft.config }}
+    {{- fail "server.ha.raft.config needs server.ha.enabled=true" }}
+  {{- end }}
+  {{- if and $ha $server.service.enabled (not (include "tenure.discovery" .)) (or $server.service.active.enabled $server.service.standby.enabled) }}
+    {{- fail "server.service.active.enabled and server.service.standby.enabled need server.serviceAccount.serviceDiscovery.enabled" }}
+  {{- end }}
+  {{- if and (eq $server.service.type "ClusterIP") (or $server.service.nodePort $server.service.activeNodePort $server.service.standbyNodePort) }}
+    {{- fail "server.service.nodePort, activeNodePort and standbyNodePort need server.service.type NodePort or LoadBalancer" }}
+  {{- end }}
+  {{- $tolerated := max 1 (div (sub (include "tenure.replicas" .) 1) 2) }}
+  {{- if gt (int64 $server.ha.disruptionBudget.maxUnavailable) $tolerated }}
+    {{- fail (printf "server.ha.disruptionBudget.maxUnavailable above %d would let a drain break the quorum" $tolerated) }}
+  {{- end }}
+
+  {{- if or $server.ha.raft.config $server.standalone.config }}
+    {{- $key := empty $ha | ternary "server.standalone.config" "server.ha.raft.config" }}
+    {{- $config := include "tenure.config.settings" . }}
+    {{- if not (regexMatch `health_address\s*=\s*"[^"]*:8202"` $config) }}
+      {{- fail (printf `%s must set health_address = "[::]:8202" in its listener, for the probes. To add to the generated configuration, use server.extraConfig instead` $key) }}
+    {{- end }}
+    {{- if not (regexMatch (printf `\bpath\s*=\s*"%s/[^"]` (regexQuoteMeta $server.dataStorage.mountPath)) $config) }}
+      {{- fail (printf "%s must set the storage path to a directory below server.dataStorage.mountPath, such as %s/data" $key $server.dataStorage.mountPath) }}
+    {{- end }}
+    {{- if ne .Values.global.tlsDisable (regexMatch `tls_disable\s*=\s*"?(1|true)` $config) }}
+      {{- fail (printf "tls_disable in %s must agree with global.tlsDisable" $key) }}
+    {{- end }}
+    {{- if and (include "tenure.discovery" .) (not (contains "service_registration" $config)) }}
+      {{- fail (printf `%s must contain service_registration "kubernetes" {} unless server.serviceAccount.serviceDiscovery.enabled is false` $key) }}
+    {{- end }}
+  {{- end }}
+
+  {{- range $schedule, $settings := $server.backups.schedules }}
+    {{- if and (eq $settings.storage_type "local") (not $server.backups.existingClaim) (not $settings.path_prefix) }}
+      {{- fail (printf "server.backups.schedules.%s needs server.backups.existingClaim, or a path_prefix in one of server.volumeMounts" $schedule) }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,324 @@
+# Value names follow vault-helm. A value that is not listed here is rejected.
+#
+# Annotations, affinity, tolerations, node selectors, spread constraints and security contexts take
+# YAML, or a string that is rendered as a template.
+
+nameOverride: ""
+# The name of the StatefulSet and the prefix of all other names. Default: the release name, followed
+# by "-tenure" unless it contains that.
+fullnameOverride: ""
+
+global:
+  # The default for server.enabled and injector.enabled.
+  enabled: true
+  imagePullSecrets: []
+  # Serve clients without TLS. Anyone on the network path can then read tokens.
+  tlsDisable: false
+  # The address of an existing cluster. If set, only the injector is installed.
+  externalVaultAddr: ""
+  serverTelemetry:
+    # Enables both serverTelemetry.serviceMonitor and serverTelemetry.prometheusRules.
+    prometheusOperator: false
+
+# The certificates of the client port and of the injector. Nodes generate their own keys for peer
+# traffic.
+tls:
+  # generated:    the chart creates a CA and the certificates, and keeps them across upgrades. This
+  #               needs cluster access, so it does not work with `helm template` or Argo CD.
+  # secret:       you provide the Secret, with the keys tls.crt, tls.key and ca.crt.
+  # cert-manager: the chart creates Certificate resources.
+  source: generated
+  # Default: FULLNAME-tls.
+  secretName: ""
+  # More names for a generated or cert-manager certificate, such as that of a load balancer.
+  extraDnsNames: []
+  extraIpAddresses: []
+  # An existing ConfigMap whose ca.crt the injector passes to agents, instead of the Secret's.
+  caConfigMap: ""
+  generated:
+    # The names of the CAs. Clients trust all of them, and the first signs the certificates.
+    authorities: [ca-1]
+    # `helm upgrade` renews a certificate in the last third of its validity.
+    validityDays: 730
+  certManager:
+    # For example: {kind: ClusterIssuer, name: internal-ca}
+    issuerRef: {}
+    duration: ""
+    renewBefore: ""
+
+server:
+  # "-" follows global.enabled.
+  enabled: "-"
+  image:
+    # Build the image from deploy/Dockerfile and set your registry.
+    repository: registry.example.com/tenure
+    # Default: the chart's appVersion.
+    tag: ""
+    pullPolicy: IfNotPresent
+  # OnDelete or RollingUpdate. Default: RollingUpdate if the configuration has a seal stanza and
+  # none is disabled, otherwise OnDelete.
+  updateStrategyType: ""
+  logLevel: info
+  logFormat: json
+
+  # Both modes use Raft storage. "-" is the opposite of the other mode, and HA is the default.
+  standalone:
+    enabled: "-"
+    # Like ha.raft.config.
+    config: ""
+  ha:
+    enabled: "-"
+    replicas: 3
+    # Override the advertised addresses. $(POD_NAME), $(POD_NAMESPACE) and $(POD_IP) are expanded.
+    apiAddr: null
+    clusterAddr: null
+    raft:
+      enabled: true
+      setNodeId: true
+      # HCL that replaces the generated listener, storage, telemetry and service_registration
+      # stanzas. Prefer extraConfig. It must keep ports 8200, 8201, 8202 (health_address) and 9200.
+      config: ""
+    disruptionBudget:
+      enabled: true
+      # Default: 1.
+      maxUnavailable: null
+
+  # HCL to append to the configuration, such as a seal stanza. It is rendered as a template and
+  # stored in a ConfigMap, so refer to secrets with file:// or env://.
+  extraConfig: ""
+  # Annotate the pods with a checksum of the configuration, so that RollingUpdate applies changes.
+  includeConfigAnnotation: true
+
+  audit:
+    # Log every request: to audit.log in auditStorage if that is enabled, or to standard output.
+    enabled: false
+
+  backups:
+    # Scheduled snapshots by name, each with the keys of a snapshot_auto stanza. For example:
+    #   hourly: {interval: 1h, retain: 24, storage_type: aws-s3, aws_s3_bucket: b, aws_s3_region: r}
+    schedules: {}
+    # A claim for schedules with `storage_type: local`, mounted at /var/backups/tenure. Any node can
+    # become active and write to it, so with several nodes it must be ReadWriteMany.
+    existingClaim: ""
+
+  # Kubernetes does not allow changing dataStorage or auditStorage after installation.
+  dataStorage:
+    enabled: true
+    size: 10Gi
+    mountPath: /var/lib/tenure
+    storageClass: null
+    accessMode: ReadWriteOnce
+    annotations: null
+    labels: null
+  auditStorage:
+    enabled: false
+    size: 10Gi
+    mountPath: /var/log/tenure
+    storageClass: null
+    accessMode: ReadWriteOnce
+    annotations: null
+    labels: null
+  # Volumes hold acknowledged writes, so by default they are never deleted automatically.
+  persistentVolumeClaimRetentionPolicy:
+    whenDeleted: Retain
+    whenScaled: Retain
+
+  # Keep the memory limit equal to the request: Kubernetes then never swaps the container, so keys
+  # cannot reach the disk. There is no CPU limit, because a throttled leader misses heartbeats.
+  resources:
+    requests:
+      cpu: 500m
+      memory: 1Gi
+    limits:
+      memory: 1Gi
+
+  readinessProbe:
+    enabled: true
+    periodSeconds: 2
+    timeoutSeconds: 5
+    failureThreshold: 2
+    initialDelaySeconds: 0
+    successThreshold: 1
+  livenessProbe:
+    enabled: true
+    periodSeconds: 10
+    timeoutSeconds: 5
+    failureThreshold: 6
+    initialDelaySeconds: 0
+    successThreshold: 1
+  preStopSleepSeconds: 5
+  terminationGracePeriodSeconds: 60
+
+  # NAME: value
+  extraEnvironmentVars: {}
+  # Each has envName, secretName and secretKey.
+  extraSecretEnvironmentVars: []
+  # Each has type (secret or configMap) and name, and optionally path and defaultMode. It is mounted
+  # at PATH/NAME, by default /vault/userconfig/NAME.
+  extraVolumes: []
+  volumes: null
+  volumeMounts: null
+  extraInitContainers: null
+  extraContainers: null
+  shareProcessNamespace: false
+  hostAliases: []
+
+  # Of the pods.
+  annotations: null
+  extraLabels: {}
+  # Default: one pod per machine. Use {} to allow several.
+  affinity: null
+  # Default: spread over zones if possible.
+  topologySpreadConstraints: null
+  tolerations: null
+  nodeSelector: null
+  priorityClassName: ""
+  statefulSet:
+    annotations: null
+    # These replace the defaults, which meet the restricted Pod Security Standard.
+    securityContext:
+      pod: null
+      container: null
+
+  service:
+    enabled: true
+    type: ClusterIP
+    clusterIP: ""
+    port: 8200
+    nodePort: null
+    activeNodePort: null
+    standbyNodePort: null
+    externalTrafficPolicy: Cluster
+    # If true, clients are also sent to sealed pods.
+    publishNotReadyAddresses: false
+    annotations: null
+    # FULLNAME-active and FULLNAME-standby, in HA mode. They need serviceDiscovery.
+    active:
+      enabled: true
+      annotations: null
+    standby:
+      enabled: true
+      annotations: null
+
+  serviceAccount:
+    create: true
+    name: ""
+    annotations: null
+    extraLabels: {}
+    # In HA mode, each node labels its pod with vault-active, vault-sealed and so on.
+    serviceDiscovery:
+      enabled: true
+  # Allow token reviews, which the Kubernetes auth method needs.
+  authDelegator:
+    enabled: true
+
+  networkPolicy:
+    enabled: true
+    # Rules that replace the default for clients, which allows port 8200 from any address.
+    ingress: []
+    # If set, pods can reach only each other and these destinations. Include DNS and the
+    # Kubernetes API.
+    egress: []
+    # The namespace that may scrape metrics.
+    monitoringNamespace: monitoring
+
+injector:
+  # "-" follows global.enabled.
+  enabled: "-"
+  # The injector is stateless. With two replicas, one can restart.
+  replicas: 2
+  port: 8080
+  # Empty fields default to those of server.image.
+  image:
+    repository: ""
+    tag: ""
+    pullPolicy: ""
+  # Empty fields default to those of the injector's image.
+  agentImage:
+    repository: ""
+    tag: ""
+  # An older name for global.externalVaultAddr.
+  externalVaultAddr: ""
+  logLevel: info
+  logFormat: json
+
+  # Defaults for injected agents. Pod annotations override them, and empty values use the
+  # injector's own defaults.
+  authPath: ""
+  revokeOnShutdown: false
+  agentDefaults:
+    # Run the agent as a native sidecar, which stops after the pod's containers.
+    nativeSidecar: true
+    cpuRequest: ""
+    cpuLimit: ""
+    memRequest: ""
+    memLimit: ""
+    ephemeralRequest: ""
+    ephemeralLimit: ""
+    template: ""
+    templateConfig:
+      exitOnRetryFailure: true
+      staticSecretRenderInterval: ""
+
+  webhook:
+    # While the webhook is down, Ignore starts annotated pods without an agent, and Fail rejects
+    # them. Pods without the annotation are never sent to the webhook.
+    failurePolicy: Ignore
+    matchPolicy: Equivalent
+    timeoutSeconds: 10
+    # Default: all namespaces except kube-system and kube-public.
+    namespaceSelector: null
+    # Default: all pods except this release's.
+    objectSelector: null
+    annotations: null
+
+  # Your own certificate for FULLNAME-agent-injector.NAMESPACE.svc. Without one, it comes from
+  # cert-manager if that is tls.source, and is generated otherwise.
+  certs:
+    secretName: null
+    # The certificate's CA, as base64-encoded PEM.
+    caBundle: ""
+    certName: tls.crt
+    keyName: tls.key
+
+  resources:
+    requests:
+      cpu: 50m
+      memory: 64Mi
+    limits:
+      memory: 256Mi
+  extraEnvironmentVars: {}
+  # Of the pods.
+  annotations: null
+  extraLabels: {}
+  affinity: null
+  # Default: spread over machines if possible.
+  topologySpreadConstraints: null
+  tolerations: null
+  nodeSelector: null
+  priorityClassName: ""
+  hostNetwork: false
+  strategy: null
+  # For example: {maxUnavailable: 1}
+  podDisruptionBudget: {}
+  securityContext:
+    pod: null
+    container: null
+  service:
+    annotations: null
+  serviceAccount:
+    annotations: null
+
+# Resources for the Prometheus Operator.
+serverTelemetry:
+  serviceMonitor:
+    enabled: false
+    # Labels that your Prometheus selects. Default: {release: prometheus}.
+    selectors: {}
+    interval: 30s
+    scrapeTimeout: 10s
+  prometheusRules:
+    enabled: false
+    selectors: {}
+    # Rules to add to Tenure's own alerts.
+    rules: []
