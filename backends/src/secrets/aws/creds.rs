@@ -12,8 +12,8 @@ use tenure_core::{
 };
 
 use super::{
-    config::{LeaseConfig, RootConfig},
     role::{ASSUMED_ROLE, FEDERATION_TOKEN, IAM_USER, Role},
+    stored_config::{LeaseConfig, RootConfig},
 };
 use crate::{
     aws::{AwsAction, AwsCall, AwsCredentialSteps, AwsOperation, AwsUserRevocation, AwsValues},
@@ -26,8 +26,6 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// The default template for user and session names.
-pub(super) const DEFAULT_TEMPLATE: &str = r#"{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s" (unix_time) (random 20) | truncate 32 }}{{ else }}{{ printf "vault-%s-%s-%s" (printf "%s-%s" .DisplayName .PolicyName | truncate 42) (unix_time) (random 20) | truncate 64 }}{{ end }}"#;
 /// The values of `.Type` in a template.
 const USER: &str = "IAM User";
 const SESSION: &str = "STS";

@@ -5,6 +5,7 @@ mod config;
 mod creds;
 mod role;
 mod rotation;
+mod stored_config;
 
 #[cfg(test)]
 mod tests;

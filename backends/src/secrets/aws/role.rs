@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tenure_core::{request_error::RequestError, types::Ttl};
 
-use super::config::optional_ttl;
+use super::stored_config::optional_ttl;
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},

@@ -10,7 +10,7 @@ use tenure_core::{
     types::{Secret, UnixMillis},
 };
 
-use super::config::RootConfig;
+use super::stored_config::RootConfig;
 use crate::{
     aws::{AwsAccount, AwsAction, AwsCall, AwsKeys, AwsOperation, AwsOutcome},
     backend::Reply,
