@@ -6,6 +6,8 @@
 
 use clap::Command;
 
+use crate::help::map_leaves;
+
 const EXAMPLES: &str = include_str!("examples.txt");
 
 /// Returns the examples of the command with this full name, such as `tenure kv get`.
@@ -17,8 +19,13 @@ pub(crate) fn for_command(name: &str) -> Vec<&'static str> {
     all().filter(invokes).collect()
 }
 
+/// Adds the examples to the help of every command under `root`.
+pub(crate) fn add_to_help(root: Command) -> Command {
+    map_leaves(root, "tenure", &append_to_help)
+}
+
 /// Appends the examples of the command `name` to its help.
-pub(crate) fn append_to_help(command: Command, name: &str) -> Command {
+fn append_to_help(command: Command, name: &str) -> Command {
     let examples = for_command(name).join("\n\n");
     let mut help = match command.get_after_help() {
         Some(notes) => format!("{notes}\n\nExamples:"),

@@ -99,7 +99,7 @@ pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     let env = Env::process();
     let result = match DryRun::from_matches(&root, &matches) {
         Some(dry_run) => dry_run.run(cli.command, &env, &mut console),
-        None => commands::run(cli.command, &env, &mut console),
+        None => commands::run(cli.command, definition_without_examples, &env, &mut console),
     };
     match result {
         Ok(code) => code,
@@ -162,8 +162,7 @@ fn may_be_secret(argument: &str) -> bool {
 
 /// Returns the definition of all commands, for shell completion and generated documentation.
 pub fn definition() -> clap::Command {
-    let commands = definition_without_examples();
-    help::map_leaves(commands, "tenure", &examples::append_to_help)
+    examples::add_to_help(definition_without_examples())
 }
 
 /// Like [`definition`], for documents that format the examples themselves.

@@ -22,13 +22,13 @@ pub(crate) struct ManArgs {
     dir: PathBuf,
 }
 
-pub(crate) fn run(args: &ManArgs) -> Result<u8, Failure> {
+pub(crate) fn run(args: &ManArgs, definition: Command) -> Result<u8, Failure> {
     let failed = |error: io::Error| {
         let dir = args.dir.display();
         Failure::local(format!("Error writing man pages to {dir}: {error}"))
     };
     fs::create_dir_all(&args.dir).map_err(failed)?;
-    let mut root = crate::definition_without_examples().disable_help_subcommand(true);
+    let mut root = definition.disable_help_subcommand(true);
     root.build();
     for (name, command) in help::all_commands(&root) {
         let path = args.dir.join(format!("{}.1", name.replace(' ', "-")));

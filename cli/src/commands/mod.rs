@@ -121,22 +121,32 @@ pub(crate) enum Command {
     Man(man::ManArgs),
 }
 
-/// Runs a command and returns its exit code.
-pub(crate) fn run(command: Command, env: &Env, console: &mut Console) -> Result<u8, Failure> {
+/// Runs a command and returns its exit code. `definition` builds the whole command tree, without
+/// examples, for the commands that describe it.
+pub(crate) fn run(
+    command: Command,
+    definition: fn() -> clap::Command,
+    env: &Env,
+    console: &mut Console,
+) -> Result<u8, Failure> {
     let mut context = Context::new(env, console);
-    let result = dispatch(command, &mut context);
+    let result = dispatch(command, definition, &mut context);
     context.show_wrapped(result)
 }
 
-fn dispatch(command: Command, context: &mut Context<'_>) -> Result<u8, Failure> {
+fn dispatch(
+    command: Command,
+    definition: fn() -> clap::Command,
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
     match command {
         // The server and the agent create their own runtimes and handle signals themselves.
         Command::Server(args) => server::run(&args),
         Command::Agent(args) => agent::run(*args),
         Command::AgentInject(args) => agent_inject::run(*args),
         Command::Version(args) => version::run(&args, context),
-        Command::Completion(args) => completion::run(&args, context),
-        Command::Man(args) => man::run(&args),
+        Command::Completion(args) => completion::run(&args, definition(), context),
+        Command::Man(args) => man::run(&args, definition()),
         Command::VersionHistory(args) => interruptible(version_history::run(args, context)),
         Command::Status(args) => interruptible(status::run(args, context)),
         Command::Token(command) => interruptible(token::run(command, context)),

@@ -11,6 +11,7 @@ use clap_complete::Generator;
 
 use super::common::Context;
 use crate::{
+    examples,
     failure::{Failure, code},
     help::{summary, visible_subcommands},
 };
@@ -30,8 +31,12 @@ enum Shell {
     Fish,
 }
 
-pub(crate) fn run(args: &CompletionArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let root = completed_commands();
+pub(crate) fn run(
+    args: &CompletionArgs,
+    definition: Command,
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
+    let root = completed_commands(&examples::add_to_help(definition));
     let script = match args.shell {
         Shell::Bash => bash::script(&generate(clap_complete::aot::Bash, &root)?),
         Shell::Zsh => zsh::script(&generate(clap_complete::aot::Zsh, &root)?),
@@ -43,15 +48,14 @@ pub(crate) fn run(args: &CompletionArgs, context: &mut Context<'_>) -> Result<u8
 
 /// Returns the visible commands with one-sentence descriptions. The root is rebuilt because
 /// `clap_complete` would also offer hidden commands.
-fn completed_commands() -> Command {
-    let definition = crate::definition();
+fn completed_commands(definition: &Command) -> Command {
     let root = Command::new("tenure")
         .bin_name("tenure")
         .version(env!("CARGO_PKG_VERSION"))
         .disable_version_flag(true)
         .disable_help_subcommand(true)
         .args(definition.get_arguments().cloned())
-        .subcommands(visible_subcommands(&definition).cloned());
+        .subcommands(visible_subcommands(definition).cloned());
     let mut root = shorten_help(root);
     root.build();
     root
