@@ -3,8 +3,9 @@
 
 use http::{Response, StatusCode};
 use tenure_edge::listen::APPLIED_KEY;
+use tenure_proto::v1::ErrorReason as Reason;
 use tonic::{Code, Status, body::Body};
-use tonic_types::StatusExt;
+use tonic_types::{ErrorInfo, StatusExt};
 
 use super::{error_messages::vault_message, reply::Reply};
 use crate::error::{AMONG_OWN, MOUNT};
@@ -30,28 +31,34 @@ use crate::error::{AMONG_OWN, MOUNT};
 /// | sealed, uninitialized, no active node, or overloaded | 503 |
 /// | no writable audit device | 500 |
 /// | unsupported feature (clients read 501 as uninitialized) | 400 |
-fn http_status(code: Code, reason: &str, pattern: &str) -> StatusCode {
+fn http_status(code: Code, reason: Reason, pattern: &str) -> StatusCode {
     let is_token_create = pattern.starts_with("/v1/auth/token/create");
     match (code, reason) {
-        (_, "TOKEN_NOT_FOUND") if pattern == "/v1/auth/token/lookup" => StatusCode::FORBIDDEN,
-        (_, "LEASE_NOT_FOUND") if pattern.starts_with("/v1/sys/leases/revoke") => {
+        (_, Reason::TokenNotFound) if pattern == "/v1/auth/token/lookup" => StatusCode::FORBIDDEN,
+        (_, Reason::LeaseNotFound) if pattern.starts_with("/v1/sys/leases/revoke") => {
             StatusCode::NO_CONTENT
         }
-        (_, "TOKEN_NOT_FOUND" | "LEASE_NOT_FOUND" | "NO_SUCH_MEMBER") => StatusCode::BAD_REQUEST,
-        (_, "HEADER_NOT_FOUND") => StatusCode::BAD_REQUEST,
-        (_, "NOT_AUDITED") => StatusCode::INTERNAL_SERVER_ERROR,
-        (_, "MOUNT_NOT_FOUND") if pattern.starts_with("/v1/sys/internal/ui/mounts") => {
+        (_, Reason::TokenNotFound | Reason::LeaseNotFound | Reason::NoSuchMember) => {
+            StatusCode::BAD_REQUEST
+        }
+        (_, Reason::HeaderNotFound) => StatusCode::BAD_REQUEST,
+        (_, Reason::NotAudited) => StatusCode::INTERNAL_SERVER_ERROR,
+        (_, Reason::MountNotFound) if pattern.starts_with("/v1/sys/internal/ui/mounts") => {
             StatusCode::FORBIDDEN
         }
-        (_, "MOUNT_NOT_FOUND") if pattern.starts_with("/v1/sys/") => StatusCode::BAD_REQUEST,
-        (_, "RESERVED_PATH") => StatusCode::NOT_FOUND,
-        (_, "UNSUPPORTED_MEDIA_TYPE") => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        (_, "POLICIES_NOT_SUBSET") => StatusCode::BAD_REQUEST,
-        (_, "ROOT_REQUIRED" | "SUDO_REQUIRED") if is_token_create => StatusCode::BAD_REQUEST,
-        (_, "MESSAGE_TOO_LARGE" | "TOO_LARGE") => StatusCode::PAYLOAD_TOO_LARGE,
-        (_, "NOT_INITIALIZED" | "OVERLOADED" | "CONFLICT") => StatusCode::SERVICE_UNAVAILABLE,
-        (_, "UNSUPPORTED_OPERATION") => StatusCode::METHOD_NOT_ALLOWED,
-        (_, "UNKNOWN_METHOD") => StatusCode::NOT_FOUND,
+        (_, Reason::MountNotFound) if pattern.starts_with("/v1/sys/") => StatusCode::BAD_REQUEST,
+        (_, Reason::ReservedPath) => StatusCode::NOT_FOUND,
+        (_, Reason::UnsupportedMediaType) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        (_, Reason::PoliciesNotSubset) => StatusCode::BAD_REQUEST,
+        (_, Reason::RootRequired | Reason::SudoRequired) if is_token_create => {
+            StatusCode::BAD_REQUEST
+        }
+        (_, Reason::MessageTooLarge | Reason::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
+        (_, Reason::NotInitialized | Reason::Overloaded | Reason::Conflict) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+        (_, Reason::UnsupportedOperation) => StatusCode::METHOD_NOT_ALLOWED,
+        (_, Reason::UnknownMethod) => StatusCode::NOT_FOUND,
         (Code::Unauthenticated | Code::PermissionDenied, _) => StatusCode::FORBIDDEN,
         (Code::NotFound, _) => StatusCode::NOT_FOUND,
         (
@@ -71,16 +78,22 @@ fn http_status(code: Code, reason: &str, pattern: &str) -> StatusCode {
     }
 }
 
+/// Returns an error's reason, or `Unspecified` if it has none or one that only a newer node knows.
+fn reason_of(info: Option<&ErrorInfo>) -> Reason {
+    let name = info.map(|info| format!("ERROR_REASON_{}", info.reason));
+    name.and_then(|name| Reason::from_str_name(&name))
+        .unwrap_or(Reason::Unspecified)
+}
+
 /// Returns whether the error requires a redirect to the active node.
 pub fn needs_redirect(error: &Status) -> bool {
-    let info = error.get_details_error_info();
-    info.is_some_and(|info| info.reason == "NOT_PASSED_ON")
+    reason_of(error.get_details_error_info().as_ref()) == Reason::NotPassedOn
 }
 
 /// Converts an error to a reply with the body `{"errors": [...]}`.
 pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     let info = error.get_details_error_info();
-    let reason = info.as_ref().map_or("", |info| info.reason.as_str());
+    let reason = reason_of(info.as_ref());
     let metadata = |name| info.as_ref().and_then(|info| info.metadata.get(name));
     let among_own = metadata(AMONG_OWN).is_some();
     let mount = metadata(MOUNT).map_or("", String::as_str);
@@ -92,12 +105,12 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     let message = match status {
         StatusCode::NO_CONTENT => return Reply::no_content(),
         // A caller that may look up tokens may learn that one does not exist.
-        StatusCode::FORBIDDEN if reason == "TOKEN_NOT_FOUND" => &text,
+        StatusCode::FORBIDDEN if reason == Reason::TokenNotFound => &text,
         // Do not reveal whether a token was unknown, expired or revoked.
         StatusCode::FORBIDDEN => "permission denied",
         // A missing secret is a 404 without a message.
-        _ if reason == "SECRET_NOT_FOUND" => "",
-        _ if reason == "NOT_A_VERSIONED_PATH" => {
+        _ if reason == Reason::SecretNotFound => "",
+        _ if reason == Reason::NotAVersionedPath => {
             return Reply::text(Vec::new(), 0, vec![text.into_owned()]).not_found();
         }
         _ => &text,

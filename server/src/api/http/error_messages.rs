@@ -4,6 +4,8 @@
 
 use std::borrow::Cow;
 
+use tenure_proto::v1::ErrorReason as Reason;
+
 /// The placeholder for the mount path in a phrase.
 const MOUNT: &str = "{mount}";
 /// The route prefix of auth methods.
@@ -21,106 +23,116 @@ use Suffix::{End, Ours};
 
 /// Rows of error reason, route prefix (empty for all routes), phrase and suffix. The first matching
 /// row applies.
-const PHRASES: &[(&str, &str, &str, Suffix)] = &[
-    ("NOT_AUDITED", "", "internal error", Ours),
+const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
+    (Reason::NotAudited, "", "internal error", Ours),
     // Renewals. Nomad stops renewing a token when it sees these.
-    ("NOT_RENEWABLE", "", "lease is not renewable", End),
-    ("LEASE_NOT_RENEWABLE", "", "lease is not renewable", End),
-    ("LEASE_OF_TOKEN", "", "lease is not renewable", Ours),
-    ("MAX_TTL_REACHED", "", "lease is not renewable", Ours),
-    ("LEASE_MAX_TTL_REACHED", "", "lease is not renewable", Ours),
+    (Reason::NotRenewable, "", "lease is not renewable", End),
+    (Reason::LeaseNotRenewable, "", "lease is not renewable", End),
+    (Reason::LeaseOfToken, "", "lease is not renewable", Ours),
+    (Reason::MaxTtlReached, "", "lease is not renewable", Ours),
     (
-        "BATCH_TOKEN",
+        Reason::LeaseMaxTtlReached,
+        "",
+        "lease is not renewable",
+        Ours,
+    ),
+    (
+        Reason::BatchToken,
         "/v1/auth/token/renew",
         "batch tokens cannot be renewed",
         End,
     ),
     (
-        "BATCH_TOKEN",
+        Reason::BatchToken,
         "/v1/auth/token/revoke",
         "batch tokens cannot be revoked",
         End,
     ),
     (
-        "BATCH_TOKEN",
+        Reason::BatchToken,
         "/v1/{path...}",
         "cubbyhole operations are only supported by 'service' type tokens",
         End,
     ),
     (
-        "LEASE_NOT_FOUND",
+        Reason::LeaseNotFound,
         "/v1/sys/leases/renew",
         "lease not found",
         End,
     ),
-    ("LEASE_NOT_FOUND", "", "invalid lease", End),
+    (Reason::LeaseNotFound, "", "invalid lease", End),
     // Terraform's provider treats "invalid accessor" as an expired token.
     (
-        "TOKEN_NOT_FOUND",
+        Reason::TokenNotFound,
         "/v1/auth/token/lookup-accessor",
         "invalid accessor",
         End,
     ),
     (
-        "TOKEN_NOT_FOUND",
+        Reason::TokenNotFound,
         "/v1/auth/token/renew-accessor",
         "invalid accessor",
         End,
     ),
     (
-        "TOKEN_NOT_FOUND",
+        Reason::TokenNotFound,
         "/v1/auth/token/revoke-accessor",
         "invalid accessor",
         End,
     ),
     (
-        "TOKEN_NOT_FOUND",
+        Reason::TokenNotFound,
         "/v1/sys/capabilities-accessor",
         "invalid accessor",
         End,
     ),
-    ("TOKEN_NOT_FOUND", "/v1/auth/token/lookup", "bad token", End),
     (
-        "TOKEN_NOT_FOUND",
+        Reason::TokenNotFound,
+        "/v1/auth/token/lookup",
+        "bad token",
+        End,
+    ),
+    (
+        Reason::TokenNotFound,
         "/v1/sys/capabilities",
         "invalid token",
         End,
     ),
     (
-        "TOKEN_NOT_FOUND",
+        Reason::TokenNotFound,
         "/v1/auth/token/revoke",
         "token to revoke not found",
         End,
     ),
-    ("TOKEN_NOT_FOUND", "", "token not found", End),
+    (Reason::TokenNotFound, "", "token not found", End),
     // New tokens.
-    ("NO_SUCH_ROLE", "", "unknown role", Ours),
+    (Reason::NoSuchRole, "", "unknown role", Ours),
     (
-        "POLICIES_NOT_SUBSET",
+        Reason::PoliciesNotSubset,
         "",
         "child policies must be subset of parent",
         End,
     ),
     (
-        "SUDO_REQUIRED",
+        Reason::SudoRequired,
         "/v1/auth/token/create",
         "root or sudo privileges required",
         Ours,
     ),
     (
-        "ROOT_REQUIRED",
+        Reason::RootRequired,
         "/v1/auth/token/create",
         "root tokens may not be created without parent token being root",
         End,
     ),
     (
-        "USE_LIMITED_PARENT",
+        Reason::UseLimitedParent,
         "",
         "restricted use token cannot generate child tokens",
         End,
     ),
     (
-        "BATCH_PARENT",
+        Reason::BatchParent,
         "",
         "batch tokens cannot create more tokens",
         End,
@@ -128,77 +140,82 @@ const PHRASES: &[(&str, &str, &str, Suffix)] = &[
     // Mounts. Setup scripts ignore "already in use", and Terraform's provider recreates a missing
     // mount.
     (
-        "MOUNT_PATH_IN_USE",
+        Reason::MountPathInUse,
         "/v1/sys/remount",
         "path already in use at \"{mount}\"",
         End,
     ),
     (
-        "MOUNT_PATH_IN_USE",
+        Reason::MountPathInUse,
         "",
         "path is already in use at {mount}",
         End,
     ),
     (
-        "MOUNT_NOT_FOUND",
+        Reason::MountNotFound,
         "/v1/sys/remount",
         "no matching mount at \"{mount}\"",
         End,
     ),
     (
-        "MOUNT_NOT_FOUND",
+        Reason::MountNotFound,
         AUTH_ROUTES,
         "No auth engine at {mount}",
         End,
     ),
     (
-        "MOUNT_NOT_FOUND",
+        Reason::MountNotFound,
         "/v1/sys/",
         "No secret engine mount at {mount}",
         End,
     ),
-    ("MOUNT_NOT_FOUND", "", "no handler for route", Ours),
+    (Reason::MountNotFound, "", "no handler for route", Ours),
     (
-        "RESERVED_PATH",
+        Reason::ReservedPath,
         "",
         "no handler for route: unsupported path",
         End,
     ),
     (
-        "KV_DOWNGRADE",
+        Reason::KvDowngrade,
         "",
         "cannot downgrade mount from version 2",
         End,
     ),
     // Secrets.
     (
-        "CAS_REQUIRED",
+        Reason::CasRequired,
         "",
         "check-and-set parameter required for this call",
         End,
     ),
     (
-        "CAS_MISMATCH",
+        Reason::CasMismatch,
         "",
         "check-and-set parameter did not match the current version",
         End,
     ),
     // Ansible's modules look for this one.
     (
-        "NOT_A_VERSIONED_PATH",
+        Reason::NotAVersionedPath,
         "",
         "Invalid path for a versioned K/V secrets engine",
         Ours,
     ),
-    ("POLICY_MALFORMED", "", "failed to parse policy", Ours),
-    ("RATE_LIMITED", "", "rate limit quota exceeded", Ours),
-    ("QUOTA_EXCEEDED", "", "lease count quota exceeded", Ours),
-    ("NO_NAMESPACE", "", "namespace not found", Ours),
-    // Vault's CLIs recognize a sealed node by this phrase.
-    ("SEALED", "", "Vault is sealed", End),
-    ("NOT_INITIALIZED", "", "Vault is sealed", Ours),
+    (Reason::PolicyMalformed, "", "failed to parse policy", Ours),
+    (Reason::RateLimited, "", "rate limit quota exceeded", Ours),
     (
-        "ALREADY_INITIALIZED",
+        Reason::QuotaExceeded,
+        "",
+        "lease count quota exceeded",
+        Ours,
+    ),
+    (Reason::NoNamespace, "", "namespace not found", Ours),
+    // Vault's CLIs recognize a sealed node by this phrase.
+    (Reason::Sealed, "", "Vault is sealed", End),
+    (Reason::NotInitialized, "", "Vault is sealed", Ours),
+    (
+        Reason::AlreadyInitialized,
         "",
         "Vault is already initialized",
         End,
@@ -208,7 +225,7 @@ const PHRASES: &[(&str, &str, &str, Suffix)] = &[
 /// Returns the HTTP message of an error, starting with Vault's phrase for the reason and route if
 /// there is one. `mount` is the path of the mount that the error concerns.
 pub fn vault_message<'m>(
-    reason: &str,
+    reason: Reason,
     pattern: &str,
     mount: &str,
     message: &'m str,
@@ -234,8 +251,6 @@ pub fn vault_message<'m>(
 
 #[cfg(test)]
 mod tests {
-    use tenure_proto::v1::ErrorReason;
-
     use super::*;
 
     /// Clients match these phrases exactly, so any change breaks them.
@@ -243,96 +258,102 @@ mod tests {
     fn phrases_match_vault() {
         let rows = [
             (
-                "NOT_RENEWABLE",
+                Reason::NotRenewable,
                 "/v1/auth/token/renew-self",
                 "lease is not renewable",
             ),
             (
-                "LEASE_NOT_FOUND",
+                Reason::LeaseNotFound,
                 "/v1/sys/leases/renew/{lease_id...}",
                 "lease not found",
             ),
-            ("LEASE_NOT_FOUND", "/v1/sys/leases/lookup", "invalid lease"),
-            ("TOKEN_NOT_FOUND", "/v1/auth/token/renew", "token not found"),
-            ("TOKEN_NOT_FOUND", "/v1/auth/token/lookup", "bad token"),
             (
-                "TOKEN_NOT_FOUND",
+                Reason::LeaseNotFound,
+                "/v1/sys/leases/lookup",
+                "invalid lease",
+            ),
+            (
+                Reason::TokenNotFound,
+                "/v1/auth/token/renew",
+                "token not found",
+            ),
+            (Reason::TokenNotFound, "/v1/auth/token/lookup", "bad token"),
+            (
+                Reason::TokenNotFound,
                 "/v1/auth/token/lookup-accessor",
                 "invalid accessor",
             ),
             (
-                "TOKEN_NOT_FOUND",
+                Reason::TokenNotFound,
                 "/v1/auth/token/renew-accessor",
                 "invalid accessor",
             ),
             (
-                "TOKEN_NOT_FOUND",
+                Reason::TokenNotFound,
                 "/v1/auth/token/revoke-orphan",
                 "token to revoke not found",
             ),
             (
-                "NO_SUCH_ROLE",
+                Reason::NoSuchRole,
                 "/v1/auth/token/create/{role}",
                 "unknown role: ours",
             ),
             (
-                "MOUNT_PATH_IN_USE",
+                Reason::MountPathInUse,
                 "/v1/sys/mounts/{path...}",
                 "path is already in use at a/",
             ),
             (
-                "MOUNT_NOT_FOUND",
+                Reason::MountNotFound,
                 "/v1/sys/remount",
                 "no matching mount at \"a/\"",
             ),
             (
-                "MOUNT_NOT_FOUND",
+                Reason::MountNotFound,
                 "/v1/sys/mounts/{path...}",
                 "No secret engine mount at a/",
             ),
             (
-                "MOUNT_NOT_FOUND",
+                Reason::MountNotFound,
                 "/v1/sys/auth/{path...}",
                 "No auth engine at a/",
             ),
             (
-                "MOUNT_NOT_FOUND",
+                Reason::MountNotFound,
                 "/v1/{path...}",
                 "no handler for route: ours",
             ),
             (
-                "CAS_REQUIRED",
+                Reason::CasRequired,
                 "",
                 "check-and-set parameter required for this call",
             ),
             (
-                "ALREADY_INITIALIZED",
+                Reason::AlreadyInitialized,
                 "/v1/sys/init",
                 "Vault is already initialized",
             ),
-            ("SEALED", "", "Vault is sealed"),
-            ("INVALID_ARGUMENT", "", "ours"),
+            (Reason::Sealed, "", "Vault is sealed"),
+            (Reason::InvalidArgument, "", "ours"),
         ];
         for (reason, pattern, expected) in rows {
             assert_eq!(
                 vault_message(reason, pattern, "a/", "ours"),
                 expected,
-                "{reason} {pattern}"
+                "{reason:?} {pattern}"
             );
         }
     }
 
     #[test]
-    fn every_row_has_a_known_reason_and_is_reachable() {
+    fn every_row_is_reachable() {
         for (index, (reason, route_prefix, ..)) in PHRASES.iter().enumerate() {
-            let name = format!("ERROR_REASON_{reason}");
-            assert!(ErrorReason::from_str_name(&name).is_some(), "{reason}");
             let hidden = PHRASES[..index]
                 .iter()
                 .any(|(other, before, ..)| other == reason && route_prefix.starts_with(before));
             assert!(
                 !hidden,
-                "{reason} at {route_prefix:?} is shadowed by an earlier row"
+                "{reason:?} at {route_prefix:?} is shadowed by an earlier row"
             );
         }
     }
