@@ -66,6 +66,8 @@ mod seal;
 mod secrets;
 mod streams;
 mod token;
+mod token_info;
+mod token_list;
 mod token_maintenance;
 mod token_role;
 mod wrapping;

@@ -11,7 +11,7 @@ use tenure_proto::v1;
 
 use super::{
     convert::{duration, page_rows},
-    token::auth,
+    token_info::auth,
 };
 use crate::{
     error::Error,

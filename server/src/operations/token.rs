@@ -1,19 +1,19 @@
-//! `TokenService` calls that create, look up, renew, revoke and list tokens.
+//! `TokenService` calls that create, look up, renew and revoke tokens.
 
 use std::num::NonZeroU32;
 
 use tenure_core::{
-    barrier::AccessorHash,
     token::{
-        self, Create, CreatePath, CreateRequest, ListTokens, Lookup, Permit, Renew, Revoke,
-        RevokeOrphan, TokenFilter, TokenInfo, TokenParams, TokenTarget, TreePosition,
+        self, Create, CreatePath, CreateRequest, Lookup, Permit, Renew, Revoke, RevokeOrphan,
+        TokenParams, TokenTarget,
     },
-    types::{Accessor, Meta, PolicyName, PolicySet, TokenId, TtlRequest, UnixMillis},
+    types::{Accessor, Meta, PolicySet, TokenId, TtlRequest},
 };
 use tenure_proto::v1;
 
 use super::{
-    convert::{duration, page_rows, page_start, page_token, timestamp, ttl},
+    convert::ttl,
+    token_info::{auth, info},
     token_role::{cidrs, role_name},
 };
 use crate::{
@@ -233,114 +233,6 @@ revoke! {
         |warnings| v1::RevokeAccessorResponse { warnings };
 }
 
-impl Call for v1::ListAccessorsRequest {
-    const ACCESS: Access = Access::Read;
-    type Action = ListTokens;
-
-    fn action(&self) -> Result<ListTokens, Error> {
-        Ok(ListTokens)
-    }
-
-    fn plan(
-        &self,
-        permit: &Permit<'_, ListTokens>,
-        _scope: &Scope<'_>,
-    ) -> Result<Planned<Self::Answer>, Error> {
-        if !self.ancestor.is_empty() {
-            return Ok(Planned::read_only(tree(self, permit)?));
-        }
-        let after = page_start(&self.page_token, AccessorHash::from_slice)?;
-        let limit = page_rows(self.page_size);
-        let page = token::list(permit, &filter(self)?, after.as_ref(), limit)?;
-        Ok(Planned::read_only(v1::ListAccessorsResponse {
-            tokens: page.tokens.into_iter().map(summary).collect(),
-            next_page_token: page_token(page.next.as_ref().map(|next| next.as_bytes().as_slice())),
-        }))
-    }
-
-    pagination!(tokens, |token| token.accessor.clone());
-
-    /// A full list has only the accessors, as in Vault and OpenBao.
-    fn reduce(&self, page: &mut Self::Answer) {
-        for token in &mut page.tokens {
-            *token = v1::TokenSummary {
-                accessor: std::mem::take(&mut token.accessor),
-                ..v1::TokenSummary::default()
-            };
-        }
-    }
-}
-
-/// Returns a page of the tokens in one subtree.
-fn tree(
-    call: &v1::ListAccessorsRequest,
-    permit: &Permit<'_, ListTokens>,
-) -> Result<v1::ListAccessorsResponse, Error> {
-    let root = Accessor::parse(&call.ancestor)
-        .ok_or_else(|| Error::invalid_argument("ancestor: invalid accessor"))?;
-    let after = page_start(&call.page_token, TreePosition::from_slice)?;
-    let limit = page_rows(call.page_size);
-    let page = token::tree(permit, &root, &filter(call)?, after, limit)?;
-    let next = page.next.map(|next| next.to_bytes());
-    Ok(v1::ListAccessorsResponse {
-        tokens: page.tokens.into_iter().map(summary).collect(),
-        next_page_token: page_token(next.as_deref()),
-    })
-}
-
-fn filter(call: &v1::ListAccessorsRequest) -> Result<TokenFilter, Error> {
-    let role = match call.role.as_str() {
-        "" => None,
-        role => Some(role_name("role", role)?),
-    };
-    let policy = match call.policy.as_str() {
-        "" => None,
-        name => Some(
-            PolicyName::parse(name)
-                .map_err(|error| Error::invalid_argument(format!("policy: {error}")))?,
-        ),
-    };
-    let before = call
-        .expires_before
-        .as_ref()
-        .map(to_unix_millis)
-        .transpose()?;
-    Ok(TokenFilter {
-        role,
-        policy,
-        name_prefix: call.display_name_prefix.clone(),
-        orphan: call.orphan,
-        expires_before: before,
-    })
-}
-
-/// Converts a timestamp, clamping times before the epoch to the epoch.
-fn to_unix_millis(at: &prost_types::Timestamp) -> Result<UnixMillis, Error> {
-    let invalid = || Error::invalid_argument("expires_before: invalid timestamp");
-    let seconds = u64::try_from(at.seconds.max(0)).map_err(|_| invalid())?;
-    let ms = u64::try_from(at.nanos).map_err(|_| invalid())? / 1_000_000;
-    let ms = seconds
-        .checked_mul(1_000)
-        .and_then(|all| all.checked_add(ms));
-    ms.map(UnixMillis::new).ok_or_else(invalid)
-}
-
-fn accessor(accessor: Option<&Accessor>) -> String {
-    accessor.map_or_else(String::new, |accessor| accessor.as_str().to_owned())
-}
-
-fn role(info: &TokenInfo) -> String {
-    let role = info.role.as_ref();
-    role.map_or_else(String::new, |role| role.as_str().to_owned())
-}
-
-fn kind(info: &TokenInfo) -> i32 {
-    match info.kind {
-        token::TokenType::Service => v1::TokenType::Service.into(),
-        token::TokenType::Batch => v1::TokenType::Batch.into(),
-    }
-}
-
 pub(super) fn by_id(text: &str) -> Result<TokenTarget, Error> {
     if text.is_empty() {
         return Err(Error::invalid_argument("token: is required"));
@@ -359,96 +251,4 @@ pub(super) fn by_accessor(text: &str) -> Result<TokenTarget, Error> {
     Accessor::parse(text)
         .map(TokenTarget::Accessor)
         .ok_or_else(|| Error::invalid_argument("accessor: invalid accessor"))
-}
-
-fn policies(set: &PolicySet) -> Vec<String> {
-    set.iter().map(|name| name.as_str().to_owned()).collect()
-}
-
-fn entity_id(info: &TokenInfo) -> String {
-    info.entity.map_or_else(String::new, |id| id.to_string())
-}
-
-/// Returns the remaining uses: `None` if unlimited, and 0 during the last use.
-fn num_uses(info: &TokenInfo) -> Option<u32> {
-    match info.num_uses {
-        0 => None,
-        uses => Some(u32::try_from(uses).unwrap_or(0)),
-    }
-}
-
-/// Converts a created or renewed token to protobuf, without the token value.
-pub(super) fn auth(info: &TokenInfo) -> v1::Auth {
-    v1::Auth {
-        client_token: String::new(),
-        accessor: accessor(info.accessor.as_ref()),
-        policies: policies(&info.policies),
-        meta: info
-            .meta
-            .iter()
-            .map(|(k, v)| (k.to_owned(), v.to_owned()))
-            .collect(),
-        lease_duration: info.ttl.map(duration),
-        renewable: info.renewable,
-        orphan: info.orphan,
-        num_uses: num_uses(info),
-        r#type: kind(info),
-        warnings: Vec::new(),
-        entity_id: entity_id(info),
-        identity_policies: policies(&info.identity_policies),
-    }
-}
-
-fn info(info: TokenInfo) -> v1::TokenInfo {
-    v1::TokenInfo {
-        id: info
-            .id
-            .as_ref()
-            .map_or_else(String::new, |id| id.expose().to_owned()),
-        accessor: accessor(info.accessor.as_ref()),
-        parent_accessor: accessor(info.parent.as_ref()),
-        r#type: kind(&info),
-        policies: policies(&info.policies),
-        identity_policies: policies(&info.identity_policies),
-        path: info.path.clone(),
-        meta: info
-            .meta
-            .iter()
-            .map(|(k, v)| (k.to_owned(), v.to_owned()))
-            .collect(),
-        display_name: info.display_name.as_str().to_owned(),
-        num_uses: num_uses(&info),
-        orphan: info.orphan,
-        renewable: info.renewable,
-        entity_id: entity_id(&info),
-        role: role(&info),
-        bound_cidrs: info.bound_cidrs.to_strings().collect(),
-        creation_time: Some(timestamp(info.creation_time)),
-        issue_time: Some(timestamp(info.creation_time)),
-        last_renewal_time: info.last_renewal.map(timestamp),
-        expire_time: info.expiry.at().map(timestamp),
-        ttl: info.ttl.map(duration),
-        creation_ttl: info.creation_ttl.map(duration),
-        explicit_max_ttl: info.explicit_max_ttl.map(duration),
-        period: info.period.map(duration),
-    }
-}
-
-fn summary(info: TokenInfo) -> v1::TokenSummary {
-    v1::TokenSummary {
-        accessor: accessor(info.accessor.as_ref()),
-        parent_accessor: accessor(info.parent.as_ref()),
-        display_name: info.display_name.as_str().to_owned(),
-        policies: policies(&info.policies),
-        path: info.path.clone(),
-        role: role(&info),
-        r#type: kind(&info),
-        orphan: info.orphan,
-        renewable: info.renewable,
-        num_uses: num_uses(&info),
-        creation_time: Some(timestamp(info.creation_time)),
-        expire_time: info.expiry.at().map(timestamp),
-        ttl: info.ttl.map(duration),
-        period: info.period.map(duration),
-    }
 }
