@@ -23,16 +23,27 @@ use crate::session::Session;
 
 /// A fake upstream that maps paths to responses.
 #[derive(Clone, Default)]
-struct FakeUpstream(Arc<Mutex<BTreeMap<String, Json>>>);
+struct FakeUpstream {
+    responses: Arc<Mutex<BTreeMap<String, Json>>>,
+    /// The path of every request that found nothing.
+    misses: watch::Sender<Vec<String>>,
+}
 
 impl FakeUpstream {
     fn set(&self, path: &str, response: Json) {
         let path = format!("/v1/{path}");
-        self.0.lock().unwrap().insert(path, response);
+        self.responses.lock().unwrap().insert(path, response);
     }
 
     fn kv(&self, path: &str, value: &str) {
         self.set(path, json!({"data": {"data": {"value": value}}}));
+    }
+
+    async fn wait_for_misses(&self, path: &str, count: usize) {
+        let (path, mut misses) = (format!("/v1/{path}"), self.misses.subscribe());
+        let missed = misses.wait_for(|paths| paths.iter().filter(|p| **p == path).count() >= count);
+        let missed = tokio::time::timeout(Duration::from_secs(120), missed).await;
+        assert!(missed.is_ok(), "{path} was not requested {count} times");
     }
 
     fn lease(&self, id: &str, seconds: u64) {
@@ -43,7 +54,11 @@ impl FakeUpstream {
 
 impl Upstream for FakeUpstream {
     async fn execute(&self, request: Request<Bytes>) -> Response<Bytes> {
-        let found = self.0.lock().unwrap().get(request.uri().path()).cloned();
+        let path = request.uri().path();
+        let found = self.responses.lock().unwrap().get(path).cloned();
+        if found.is_none() {
+            self.misses.send_modify(|paths| paths.push(path.to_owned()));
+        }
         let status = if found.is_some() { 200 } else { 404 };
         let body = Bytes::from(found.unwrap_or_default().to_string());
         Response::builder().status(status).body(body).unwrap()
@@ -192,8 +207,9 @@ async fn files_track_secrets_and_shared_command_runs_once() {
     agent.wait_for_content("first", "two").await;
     agent.wait_for_content("runs", "x\nx\n").await;
     // Deleting a secret leaves the file unchanged.
-    agent.fake.0.lock().unwrap().clear();
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    agent.fake.responses.lock().unwrap().clear();
+    // The second read starts only after the renderer has handled the first one's failure.
+    agent.fake.wait_for_misses("secret/data/a", 2).await;
     assert_eq!(agent.text("first"), "two");
     assert_eq!(agent.text("runs"), "x\nx\n");
     assert_eq!(agent.shut_down().await.unwrap(), RenderExit::Stopped);
