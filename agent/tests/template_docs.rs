@@ -25,7 +25,7 @@ fn the_page_lists_all_functions() {
             "\n### {title}\n\n| Function | Description |\n|---|---|\n"
         )
         .unwrap();
-        for function in *group {
+        for function in group.iter().copied().flatten() {
             let about = function.about.replace('|', "\\|");
             writeln!(functions, "| `{}` | {about} |", function.name).unwrap();
         }

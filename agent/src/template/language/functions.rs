@@ -3,20 +3,20 @@
 pub use super::call::Function;
 use super::{encodings, lists, numbers, printf, scratch, sources, sprig, strings};
 
-/// All functions, in titled groups.
-pub const GROUPS: &[(&str, &[Function])] = &[
-    ("Secrets and environment", sources::FUNCTIONS),
-    ("Strings", strings::FUNCTIONS),
-    ("Lists and maps", lists::FUNCTIONS),
-    ("Formats, encodings and hashes", encodings::FUNCTIONS),
-    ("Numbers", numbers::FUNCTIONS),
-    ("Scratch storage", scratch::FUNCTIONS),
-    ("Sprig functions", sprig::FUNCTIONS),
+/// All functions, in titled groups of one or more tables.
+pub const GROUPS: &[(&str, &[&[Function]])] = &[
+    ("Secrets and environment", &[sources::FUNCTIONS]),
+    ("Strings", &[strings::FUNCTIONS]),
+    ("Lists and maps", &[lists::FUNCTIONS]),
+    ("Formats, encodings and hashes", &[encodings::FUNCTIONS]),
+    ("Numbers", &[numbers::FUNCTIONS]),
+    ("Scratch storage", &[scratch::FUNCTIONS]),
+    ("Sprig functions", sprig::TABLES),
 ];
 
 pub(super) fn all() -> impl Iterator<Item = &'static Function> {
-    let groups = GROUPS.iter().flat_map(|(_, functions)| *functions);
-    groups.chain([&printf::PRINTF])
+    let tables = GROUPS.iter().flat_map(|(_, tables)| *tables);
+    tables.copied().flatten().chain([&printf::PRINTF])
 }
 
 /// Consul Template functions that Tenure does not support, with the reason.
