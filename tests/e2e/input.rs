@@ -15,7 +15,7 @@ const TOKENS: &str = "/tenure.v1.TokenService/";
 
 /// Methods for which an empty message is valid. Some would change or stop the node if called. An
 /// unsealed node accepts any `Unseal` request and does nothing.
-const ACCEPT_EMPTY_MESSAGE: [&str; 43] = [
+const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "ListAuditDevices",
     "ReadAuditedHeaders",
     "ListLockedUsers",
@@ -203,7 +203,7 @@ async fn malformed(cluster: &ServerCluster, index: usize, failures: &mut Failure
 }
 
 /// Methods whose first field is a string.
-const STRING_FIRST: [&str; 19] = [
+const STRING_FIRST: &[&str] = &[
     "Watch",
     "WriteTokenRole",
     "ReadTokenRole",
