@@ -48,7 +48,7 @@ use crate::{
         orphans, passwords,
     },
     expiration::{self, Expiration},
-    ha::{leadership, versions},
+    ha::{leadership, registration, versions},
     instance::Instance,
     limits, periodic,
     pipeline::{ExternalWork, Pipeline},
@@ -220,6 +220,15 @@ async fn run_logged(
     let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
     let listeners = listen(&config, &services, &node, &metrics, &stop, &mut tasks).await?;
+    if let Some(pod) = config.service_registration.clone() {
+        let problems = Arc::clone(&problems);
+        tasks.spawn(registration::run(
+            pod,
+            state.clone(),
+            problems,
+            stop.clone(),
+        ));
+    }
     tasks.spawn(leadership::run(
         node.clone(),
         Arc::clone(&keys),

@@ -103,7 +103,7 @@ pub fn pod_token(namespace: &str, name: &str) -> String {
 
 /// A script that links `{dir}` to the service account path of a pod, in the process's own mount
 /// namespace.
-const AS_POD: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
+pub const AS_POD: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
     && ln -s {dir} /var/run/secrets/kubernetes.io/serviceaccount && exec \"$0\" \"$@\"";
 
 /// See "kubernetes" in docs/semantics.md.

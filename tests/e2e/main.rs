@@ -67,6 +67,7 @@ mod restart;
 mod sealed;
 mod secrecy;
 mod secrets;
+mod service_registration;
 mod snapshot;
 mod stale;
 mod starved;

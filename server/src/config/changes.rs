@@ -22,6 +22,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
         log: LogConfig { level: _, format },
         telemetry: TelemetryConfig { prometheus_address },
         audit: _,
+        service_registration,
         warnings: _,
     } = new;
     let mut changed = ChangedKeys::default();
@@ -34,6 +35,8 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     changed.record("log_format", old.log.format != *format);
     let prometheus = old.telemetry.prometheus_address != *prometheus_address;
     changed.record("telemetry: prometheus_address", prometheus);
+    let registration = old.service_registration != *service_registration;
+    changed.record("service_registration", registration);
     compare_storage(&mut changed, &old.storage, storage);
     let contains = |among: &[Listener], one: &Listener| {
         among

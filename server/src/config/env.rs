@@ -10,6 +10,7 @@ use tenure_edge::config::{
 use super::defaults;
 use super::keys::{VARIABLES, Variable};
 use super::read::Draft;
+use super::registration::object_name;
 
 pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigError> {
     let api = |text: &str| ApiUrl::parse(&expand_address_templates(text)?);
@@ -32,6 +33,12 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
             "LOG_FORMAT" => set(&mut draft.log_format, LogFormat::parse(text), &origin),
             "RAFT_NODE_ID" => set(&mut draft.node_id_env, NodeName::parse(text), &origin),
             "RAFT_PATH" => set(&mut draft.path_env, path(text), &origin),
+            "K8S_NAMESPACE" => draft.registration.as_mut().map_or(Ok(()), |stanza| {
+                set(&mut stanza.namespace, object_name(text), &origin)
+            }),
+            "K8S_POD_NAME" => draft.registration.as_mut().map_or(Ok(()), |stanza| {
+                set(&mut stanza.pod_name, object_name(text), &origin)
+            }),
             _ => Err("this variable is documented but not implemented".to_owned()),
         };
         set.map_err(|problem| ConfigError::Key {

@@ -10,6 +10,7 @@ mod env;
 pub mod keys;
 mod listener;
 mod read;
+mod registration;
 mod seal;
 mod settings;
 mod storage;
@@ -30,6 +31,7 @@ pub use audit::{AuditConfig, AuditDevice};
 pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
 pub use listener::{Listener, UnauthenticatedAccess};
+pub use registration::PodRegistration;
 pub use seal::{KeySource, SealStanza, StaticSeal, TransitSeal};
 pub use settings::{Config, TelemetryConfig};
 pub use storage::{RaftTiming, RetryJoin, StorageConfig, TemporaryData};
@@ -108,6 +110,7 @@ impl Config {
             log: options.log,
             telemetry: TelemetryConfig::default(),
             audit: AuditConfig::default(),
+            service_registration: None,
             warnings: vec![
                 "dev mode: TLS is disabled, there is one key share, and all data is deleted \
                  on exit; do not use it in production"

@@ -14,7 +14,7 @@ use tenure_edge::config::{
 use super::storage::{self, StorageDraft};
 use super::{
     AuditConfig, AuditDevice, Config, Listener, SealStanza, TelemetryConfig, audit, defaults, keys,
-    listener, seal,
+    listener, registration, seal,
 };
 
 /// The settings read so far from files and the environment.
@@ -35,6 +35,7 @@ pub(super) struct Draft {
     pub audits: Vec<AuditDevice>,
     pub api_audit_creation: Option<Configured<bool>>,
     pub audit_prefixing: Option<Configured<bool>>,
+    pub registration: Option<registration::Draft>,
     pub node_id_env: Option<Configured<NodeName>>,
     pub path_env: Option<Configured<PathBuf>>,
     pub warnings: Vec<String>,
@@ -68,6 +69,7 @@ impl Draft {
         self.audits.extend(later.audits);
         overwrite(&mut self.api_audit_creation, later.api_audit_creation);
         overwrite(&mut self.audit_prefixing, later.audit_prefixing);
+        overwrite(&mut self.registration, later.registration);
     }
 
     /// Applies defaults and runs the checks that need the merged configuration.
@@ -116,6 +118,8 @@ impl Draft {
         let path = self.path_env.take().map(|set| set.value);
         let node_id = self.node_id_env.take().map(|set| set.value);
         let storage = storage.build(path, node_id, env)?;
+        let service_registration =
+            (self.registration).and_then(|stanza| stanza.build(&mut self.warnings));
         let standard = LogFormat::Standard;
         Ok(Config {
             storage,
@@ -134,6 +138,7 @@ impl Draft {
                 prometheus_address: self.prometheus_address.map(|set| set.value),
             },
             audit,
+            service_registration,
             warnings: self.warnings,
             listeners,
         })
@@ -154,6 +159,10 @@ impl Draft {
             }
         }
         let (default_lease_ttl, max_lease_ttl) = self.lease_ttls()?;
+        if self.registration.is_some() {
+            let warning = "service_registration: ignored in dev mode";
+            self.warnings.push(warning.to_owned());
+        }
         let set = |set: Option<Configured<String>>| set.map(|set| set.value);
         Ok(Config {
             default_lease_ttl,
@@ -346,6 +355,13 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
     for (kind, section) in top.stanzas("audit", true)? {
         let device = audit::read(&kind, section, &mut draft.warnings)?;
         draft.audits.push(device);
+    }
+    for (kind, section) in top.stanzas("service_registration", true)? {
+        if draft.registration.is_some() {
+            let problem = "only one service_registration stanza is allowed";
+            return Err(section.error("type", problem));
+        }
+        draft.registration = registration::read(&kind, section, &mut draft.warnings)?;
     }
     draft.api_audit_creation = top.parse("unsafe_allow_api_audit_creation", as_bool)?;
     draft.audit_prefixing = top.parse("allow_audit_log_prefixing", as_bool)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tenure_edge::config::{ApiUrl, HostPort, LogConfig};
 
-use super::{AuditConfig, Listener, SealStanza, StorageConfig};
+use super::{AuditConfig, Listener, PodRegistration, SealStanza, StorageConfig};
 
 /// A node's validated configuration.
 #[derive(Clone, Debug)]
@@ -37,6 +37,8 @@ pub struct Config {
     pub telemetry: TelemetryConfig,
     /// The `audit` stanzas and related settings.
     pub audit: AuditConfig,
+    /// The `service_registration "kubernetes"` stanza.
+    pub service_registration: Option<PodRegistration>,
     /// Warnings about ignored or unsafe settings, to log once telemetry is initialized.
     pub warnings: Vec<String>,
 }

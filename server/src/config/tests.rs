@@ -518,6 +518,28 @@ api_addr = "http://tenure:8200"
 }
 
 #[test]
+fn service_registration_prefers_the_environment_and_validates_names() {
+    let load = |stanza: &str, pod: &str| {
+        let env = Environment::from_pairs([("VAULT_K8S_POD_NAME", pod)], None);
+        load_in(&[("tenure.hcl", &format!("{FULL}{stanza}"))], &env)
+    };
+    let stanza = "service_registration \"kubernetes\" {\n namespace = \"a\"\n pod_name = \"b\"\n}";
+    for (variable, expected) in [("", "b"), ("tenure-0", "tenure-0")] {
+        let config = load(stanza, variable).unwrap();
+        let pod = config.service_registration.unwrap();
+        assert_eq!((&*pod.namespace, &*pod.pod_name), ("a", expected));
+    }
+    let error = load(stanza, "a/b").unwrap_err().to_string();
+    assert!(error.contains("VAULT_K8S_POD_NAME"), "{error}");
+    assert_eq!(load("", "a/b").unwrap().service_registration, None);
+
+    let consul = load("service_registration \"consul\" { address = \"x\" }", "").unwrap();
+    assert_eq!(consul.service_registration, None);
+    let is_warning = |warning: &String| warning.contains("\"consul\": ignored");
+    assert!(consul.warnings.iter().any(is_warning));
+}
+
+#[test]
 fn dev_is_loopback_and_leaves_nothing() {
     let config = Config::dev(&DevOptions::default()).unwrap();
     let address = |config: &Config| config.listeners[0].edge.address.tcp().unwrap();

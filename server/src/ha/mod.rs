@@ -4,6 +4,7 @@
 pub mod health;
 pub mod leadership;
 mod observe;
+pub mod registration;
 pub mod versions;
 
 pub use observe::{MONITOR_INTERVAL, monitor_node};

@@ -3,6 +3,7 @@
 
 mod audit;
 mod listener;
+mod registration;
 mod seal;
 mod storage;
 mod top;
@@ -11,6 +12,7 @@ use tenure_edge::config::keys::KeyTable;
 
 pub use audit::{AUDIT, AUDIT_OPTIONS};
 pub use listener::{LISTENER, SOCKET};
+pub use registration::SERVICE_REGISTRATION;
 pub use seal::{SEAL_AWSKMS, SEAL_SHAMIR, SEAL_STATIC, SEAL_TRANSIT, TELEMETRY};
 pub use storage::{INMEM, PERFORMANCE, RAFT, RETRY_JOIN};
 pub use top::{TOP, VARIABLES};
@@ -31,6 +33,7 @@ pub const TABLES: &[&KeyTable] = &[
     &TELEMETRY,
     &AUDIT,
     &AUDIT_OPTIONS,
+    &SERVICE_REGISTRATION,
 ];
 
 /// An environment variable that overrides the files. Each can have the prefix `TENURE_`, `BAO_` or

@@ -47,6 +47,12 @@ pub const TOP: KeyTable = KeyTable {
             "An audit device; use one stanza for each. Without any, requests are not audited.",
         ),
         key(
+            "service_registration",
+            ValueType::Stanza,
+            none,
+            "Labels this node's Kubernetes pod with its state.",
+        ),
+        key(
             "unsafe_allow_api_audit_creation",
             ValueType::Flag,
             no,
@@ -148,13 +154,6 @@ const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
     (
         "cluster_cipher_suites",
         Ignored("nodes always use TLS 1.3 with each other"),
-    ),
-    (
-        "service_registration",
-        Ignored(
-            "select ready pods in the Service instead; probes can check tenure.ready and \
-             tenure.active at health_address",
-        ),
     ),
     (
         "enable_response_header_hostname",
@@ -305,5 +304,13 @@ pub const VARIABLES: &[Variable] = &[
     Variable {
         name: "RAFT_PATH",
         key: "storage \"raft\": path",
+    },
+    Variable {
+        name: "K8S_NAMESPACE",
+        key: "service_registration \"kubernetes\": namespace",
+    },
+    Variable {
+        name: "K8S_POD_NAME",
+        key: "service_registration \"kubernetes\": pod_name",
     },
 ];

@@ -66,7 +66,7 @@ max_lease_ttl = "876000h"
             "tls_disable: is true, so the certificate files are ignored",
             "max_request_size: exceeds the maximum; using 8388608",
             "max_request_duration: 0 selects the default",
-            "service_registration: ignored: select ready pods in the Service",
+            "the pod is unknown; set pod_name or TENURE_K8S_POD_NAME",
             "statsd_address: ignored",
             "disable_hostname: ignored",
             "plain text",
