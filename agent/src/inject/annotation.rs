@@ -5,8 +5,9 @@ use tenure_edge::config::parse_duration;
 use super::table::ALL;
 
 /// Accepted annotation prefixes. Vault's is first, and is used to write the status annotation.
-pub const PREFIXES: [&str; 3] = [
+pub const PREFIXES: [&str; 4] = [
     "vault.hashicorp.com/",
+    "openbao.org/",
     "openbao.openbao.org/",
     "tenure.dev/",
 ];

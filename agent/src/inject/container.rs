@@ -43,6 +43,16 @@ pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
     named.collect()
 }
 
+/// Returns whether the sidecar is a native one. A job's pod needs that in order to finish, unless
+/// it stops the agent itself.
+pub(super) fn is_native_sidecar(pod: &Value, annotations: &Annotations<'_>) -> bool {
+    if annotations.configured(&table::NATIVE_SIDECAR).is_some() {
+        return annotations.flag(&table::NATIVE_SIDECAR);
+    }
+    let policy = pod["spec"]["restartPolicy"].as_str();
+    matches!(policy, Some("Never" | "OnFailure")) && !annotations.flag(&table::ENABLE_QUIT)
+}
+
 /// Builds one agent container.
 pub(super) fn agent(
     pod: &Value,
@@ -91,6 +101,9 @@ pub(super) fn agent(
         "resources": resources(annotations),
         "volumeMounts": mounts,
     });
+    if role == Role::Sidecar && is_native_sidecar(pod, annotations) {
+        container["restartPolicy"] = "Always".into();
+    }
     if annotations.flag(&table::SET_SECURITY_CONTEXT) {
         container["securityContext"] = security_context(pod, annotations)?;
     }

@@ -10,6 +10,7 @@
 
 mod account;
 pub mod annotation;
+mod ca_file;
 mod config;
 mod container;
 mod pod;

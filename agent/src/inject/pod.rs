@@ -69,6 +69,8 @@ pub(super) fn inject(
         }
     }
 
+    // A native sidecar is an init container that keeps running.
+    let mut starting: Vec<Value> = Vec::new();
     for role in roles {
         let agent = container::agent(
             pod,
@@ -78,15 +80,18 @@ pub(super) fn inject(
             account.as_ref(),
             role,
         )?;
-        match role {
-            Role::Sidecar => append(&mut patched, "containers", vec![agent]),
-            Role::Init if annotations.flag(&table::INIT_FIRST) => {
-                let mut all = vec![agent];
-                all.extend_from_slice(list(&patched, "initContainers"));
-                patched["spec"]["initContainers"] = all.into();
-            }
-            Role::Init => append(&mut patched, "initContainers", vec![agent]),
+        match role == Role::Init || container::is_native_sidecar(pod, annotations) {
+            true => starting.push(agent),
+            false => append(&mut patched, "containers", vec![agent]),
         }
+    }
+    if !starting.is_empty() {
+        let own = list(&patched, "initContainers");
+        let all = match annotations.flag(&table::INIT_FIRST) {
+            true => [starting.as_slice(), own].concat(),
+            false => [own, starting.as_slice()].concat(),
+        };
+        patched["spec"]["initContainers"] = all.into();
     }
     share_processes(&mut patched, annotations)?;
     patched["metadata"]["annotations"][format!("{}{}", PREFIXES[0], table::STATUS.name)] =

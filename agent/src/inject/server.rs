@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 
+use super::ca_file::ReloadingDefaults;
 use super::review;
 use super::values::Defaults;
 use crate::limits::{REVIEW_BYTES_MAX, REVIEW_MS_MAX};
@@ -42,6 +43,8 @@ pub struct InjectorOptions {
     pub cert_file: PathBuf,
     /// `-tls-key-file`.
     pub key_file: PathBuf,
+    /// `-vault-cacert-file`.
+    pub ca_file: Option<PathBuf>,
     /// `-log-level`, `-log-format`.
     pub log: LogConfig,
     /// Defaults for annotations that a pod omits.
@@ -54,6 +57,9 @@ pub enum InjectorError {
     /// `-listen` is not a valid address.
     #[error("-listen: {0}")]
     Address(String),
+    /// The CA file is unusable.
+    #[error("-vault-cacert-file: {0}")]
+    CaFile(String),
     /// The listener failed.
     #[error(transparent)]
     Listen(#[from] ListenError),
@@ -72,6 +78,8 @@ pub enum InjectorError {
 /// # Errors
 /// See [`InjectorError`].
 pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
+    let defaults = ReloadingDefaults::new(options.defaults.clone(), options.ca_file.clone())
+        .map_err(InjectorError::CaFile)?;
     let io = |what| move |source| InjectorError::Io { what, source };
     let runtime =
         tokio::runtime::Runtime::new().map_err(io("failed to start the async runtime"))?;
@@ -82,12 +90,7 @@ pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
         let listener = bind(&options).await?;
         tracing::info!(address = %listener.address(), "the injector is listening");
         let stop = CancellationToken::new();
-        let served = serve_clients(
-            listener,
-            service(options.defaults),
-            edge(metrics),
-            stop.clone(),
-        );
+        let served = serve_clients(listener, service(defaults), edge(metrics), stop.clone());
         let served = tokio::spawn(served);
         // There is no configuration to reload.
         while let Signal::Reload = signals.next().await {}
@@ -141,7 +144,7 @@ fn error_response(status: &Status) -> Response<Body> {
     text_response(http_status(status), status.message().to_owned())
 }
 
-fn service(defaults: Defaults) -> BoxedService {
+fn service(defaults: ReloadingDefaults) -> BoxedService {
     let defaults = Arc::new(defaults);
     BoxedService::new(tower::service_fn(move |request| {
         let defaults = Arc::clone(&defaults);
@@ -149,7 +152,7 @@ fn service(defaults: Defaults) -> BoxedService {
     }))
 }
 
-async fn respond(request: Request<Body>, defaults: &Defaults) -> Response<Body> {
+async fn respond(request: Request<Body>, defaults: &ReloadingDefaults) -> Response<Body> {
     match (request.method(), request.uri().path()) {
         (&Method::GET, READY) => text_response(StatusCode::OK, "ready".to_owned()),
         (&Method::POST, MUTATE) => {
@@ -157,7 +160,8 @@ async fn respond(request: Request<Body>, defaults: &Defaults) -> Response<Body> 
                 Ok(body) => body.to_bytes(),
                 Err(error) => return error_response(&error),
             };
-            match review(&body, defaults) {
+            let defaults = tokio::task::block_in_place(|| defaults.reload());
+            match review(&body, &defaults) {
                 Ok(review) => {
                     let mut response = text_response(StatusCode::OK, review.to_string());
                     let json = http::HeaderValue::from_static("application/json");

@@ -99,6 +99,10 @@ annotations! {
     INIT_FIRST = plain("agent-init-first", Flag, "false",
         "Run the agent's init container first, so that the other init containers can read \
          the files.");
+    NATIVE_SIDECAR = plain("agent-native-sidecar", Flag, "true for a job without agent-enable-quit",
+        "Run the agent as a native sidecar, which stops after the pod's containers, so that a \
+         job can finish.")
+        .flag("native-sidecar", "AGENT_INJECT_NATIVE_SIDECAR");
     REVOKE_ON_SHUTDOWN = plain("agent-revoke-on-shutdown", Flag, "false",
         "Revoke the token and its leases when the pod terminates.")
         .flag("revoke-on-shutdown", "AGENT_INJECT_REVOKE_ON_SHUTDOWN");

@@ -32,7 +32,7 @@ impl Defaults {
         Ok(())
     }
 
-    fn get(&self, annotation: &Annotation) -> Option<&str> {
+    pub(super) fn get(&self, annotation: &Annotation) -> Option<&str> {
         self.0.get(annotation.name).map(String::as_str)
     }
 }

@@ -35,6 +35,12 @@ pub(crate) struct AgentInjectArgs {
     #[arg(hide_env_values = true)]
     tls_key_file: PathBuf,
 
+    /// PEM file of the cluster's CA certificates, to pass to agents. Unlike -vault-cacert-bytes, a
+    /// change needs no restart
+    #[arg(long, value_name = "FILE", env = "AGENT_INJECT_VAULT_CACERT_FILE")]
+    #[arg(hide_env_values = true)]
+    vault_cacert_file: Option<PathBuf>,
+
     /// Log level: trace, debug, info, warn or error
     #[arg(long, value_name = "LEVEL", value_parser = LogLevel::parse, default_value = "info")]
     #[arg(env = "AGENT_INJECT_LOG_LEVEL", hide_env_values = true)]
@@ -116,6 +122,7 @@ pub(super) fn run(args: AgentInjectArgs) -> Result<u8, Failure> {
         listen: args.listen,
         cert_file: args.tls_cert_file,
         key_file: args.tls_key_file,
+        ca_file: args.vault_cacert_file,
         log: LogConfig {
             level: args.log_level,
             format: args.log_format,

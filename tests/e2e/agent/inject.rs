@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tenure_agent::limits::REVIEW_BYTES_MAX;
 use tenure_client::Secret;
 use tenure_tests::server_cluster::{
-    Outcome, ServerCluster, WAIT_TIMEOUT, can_create_networks, tenure_binary, wait_until,
+    Outcome, ServerCluster, TestCa, WAIT_TIMEOUT, can_create_networks, tenure_binary, wait_until,
 };
 use tenure_tests::{Process, Scenario, ports};
 
@@ -62,10 +62,10 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
     command.arg(format!("-tls-key-file={}", key.display()));
     command.env("AGENT_INJECT_LISTEN", address.to_string());
     command.env("AGENT_INJECT_VAULT_ADDR", urls.join(","));
-    command.env(
-        "AGENT_INJECT_VAULT_CACERT_BYTES",
-        STANDARD.encode(cluster.authority.pem()),
-    );
+    // The webhook starts with another CA, so the agents connect only if it reloads the file.
+    let ca_file = scenario.dir().join("agents-ca.crt");
+    std::fs::write(&ca_file, TestCa::new()?.pem()).map_err(text)?;
+    command.env("AGENT_INJECT_VAULT_CACERT_FILE", &ca_file);
     command.env("AGENT_INJECT_CPU_LIMIT", "");
     let mut webhook = Process::spawn(command, &scenario.logs(), "webhook").map_err(text)?;
     let mut http = wait_until("the webhook listens", WAIT_TIMEOUT, async || {
@@ -74,6 +74,7 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
     .await?;
     let ready = http.send("GET", "/health/ready", "", "").await?;
     ready.must_be(200)?;
+    std::fs::write(&ca_file, cluster.authority.pem()).map_err(text)?;
     http.send("POST", "/mutate", "", "{}").await?.must_be(400)?;
     http.send("GET", "/mutate", "", "").await?.must_be(405)?;
 

@@ -222,9 +222,10 @@ fn other_requests_change_nothing() {
 
 #[test]
 fn any_prefix_is_accepted_and_values_must_agree() {
-    let inject = "tenure.dev/agent-inject";
-    let only = [("agent-inject", Value::Null), (inject, "True".into())];
-    assert!(TestReview::with(&only).send().is_changed);
+    for inject in ["tenure.dev/agent-inject", "openbao.org/agent-inject"] {
+        let only = [("agent-inject", Value::Null), (inject, "True".into())];
+        assert!(TestReview::with(&only).send().is_changed, "{inject}");
+    }
     let own = "openbao.openbao.org/role";
     assert!(TestReview::with(&[(own, "shop".into())]).send().is_changed);
     let result = TestReview::with(&[(own, "other".into())]).send();

@@ -231,6 +231,40 @@ fn a_job_whose_containers_have_no_account() {
     );
 }
 
+/// A job never finishes while an ordinary sidecar runs.
+#[test]
+fn jobs_and_pods_that_ask_get_a_native_sidecar() {
+    let (native, init, agent) = ("agent-native-sidecar", "vault-agent-init", "vault-agent");
+    let check = |policy: &str, annotations: &[(&str, Value)], expected: &[&str]| {
+        let mut request = TestReview::with(annotations);
+        request.pod()["spec"]["restartPolicy"] = policy.into();
+        let result = request.send();
+        let spec = &result.pod["spec"];
+        assert_eq!(names(&spec["initContainers"]), expected, "{annotations:?}");
+        let is_ordinary = names(&spec["containers"]).contains(&agent);
+        assert_ne!(is_ordinary, expected.contains(&agent), "{annotations:?}");
+        for kind in ["initContainers", "containers"] {
+            for item in spec[kind].as_array().unwrap() {
+                let is_native = kind == "initContainers" && item["name"] == agent;
+                assert_eq!(item["restartPolicy"] == "Always", is_native, "{item}");
+            }
+        }
+    };
+    let on = |name| [(name, Value::from("true"))];
+    let off = |name| [(name, Value::from("false"))];
+    check("Never", &[], &["migrate", init, agent]);
+    check(
+        "OnFailure",
+        &on("agent-init-first"),
+        &[init, agent, "migrate"],
+    );
+    check("Never", &off("agent-pre-populate"), &["migrate", agent]);
+    check("Never", &off(native), &["migrate", init]);
+    check("Never", &on("agent-enable-quit"), &["migrate", init]);
+    check("Always", &[], &["migrate", init]);
+    check("Always", &on(native), &["migrate", init, agent]);
+}
+
 /// A custom ConfigMap, with an AWS login through the pod's IAM role.
 #[test]
 fn a_pod_with_its_own_configuration() {

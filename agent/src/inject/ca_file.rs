@@ -1,0 +1,99 @@
+//! Keeps the CA certificates that agents receive in step with `-vault-cacert-file`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use super::table::CA_PEM;
+use super::values::Defaults;
+
+/// The injector's defaults, with the current contents of the CA file.
+#[derive(Debug)]
+pub(super) struct ReloadingDefaults {
+    ca_file: Option<PathBuf>,
+    latest: Mutex<Defaults>,
+}
+
+impl ReloadingDefaults {
+    /// Reads the CA file, if there is one. Fails if it is unusable.
+    pub(super) fn new(mut defaults: Defaults, ca_file: Option<PathBuf>) -> Result<Self, String> {
+        if let Some(path) = &ca_file {
+            if defaults.get(&CA_PEM).is_some() {
+                return Err("cannot be combined with -vault-cacert-bytes".to_owned());
+            }
+            load(path, &mut defaults)?;
+        }
+        let latest = Mutex::new(defaults);
+        Ok(Self { ca_file, latest })
+    }
+
+    /// Reads the CA file again and returns the defaults. If the file has become unusable, its
+    /// previous contents stay in use.
+    pub(super) fn reload(&self) -> Defaults {
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(path) = &self.ca_file
+            && let Err(error) = load(path, &mut latest)
+        {
+            tracing::warn!(%error, "failed to reload the CA file; using its previous contents");
+        }
+        latest.clone()
+    }
+}
+
+fn load(path: &Path, defaults: &mut Defaults) -> Result<(), String> {
+    let name = path.display();
+    let pem = fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    if pem.contains("PRIVATE KEY") {
+        return Err(format!(
+            "{name} contains a private key, which would be copied into every injected pod"
+        ));
+    }
+    if !pem.trim_end().ends_with("-----END CERTIFICATE-----") {
+        return Err(format!("{name} does not end with a PEM certificate"));
+    }
+    defaults.set(&CA_PEM, &pem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pem(label: &str, body: &str) -> String {
+        format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n")
+    }
+
+    #[test]
+    fn a_changed_file_is_used_unless_it_is_broken() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.crt");
+        let old = pem("CERTIFICATE", "b2xk");
+        fs::write(&path, &old).unwrap();
+        let defaults = ReloadingDefaults::new(Defaults::default(), Some(path.clone())).unwrap();
+        assert_eq!(defaults.reload().get(&CA_PEM), Some(old.as_str()));
+
+        let both = old + &pem("CERTIFICATE", "bmV3");
+        for contents in [both.as_str(), "", &both[..both.len() - 10]] {
+            fs::write(&path, contents).unwrap();
+            assert_eq!(defaults.reload().get(&CA_PEM), Some(both.as_str()));
+        }
+    }
+
+    #[test]
+    fn an_unusable_file_is_rejected_at_startup() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.crt");
+        let error = |defaults| ReloadingDefaults::new(defaults, Some(path.clone())).unwrap_err();
+        assert!(error(Defaults::default()).contains("cannot read"));
+        let certificate = pem("CERTIFICATE", "b2xk");
+        for (contents, expected) in [
+            ("text".to_owned(), "PEM certificate"),
+            (pem("EC PRIVATE KEY", "a2V5") + &certificate, "private key"),
+        ] {
+            fs::write(&path, contents).unwrap();
+            assert!(error(Defaults::default()).contains(expected), "{expected}");
+        }
+        let mut with_bytes = Defaults::default();
+        with_bytes.set(&CA_PEM, &certificate).unwrap();
+        assert!(error(with_bytes).contains("-vault-cacert-bytes"));
+    }
+}
