@@ -1,8 +1,7 @@
-# Configuration shared by all nodes. Each node's name and addresses are derived from its pod name by
-# environment variables in statefulset.yaml. Do not put secrets here.
-#
-# The server reads this at startup. After a change, restart the pods one at a time
-# (deploy/README.md).
+# Generated from the Helm chart by deploy/helm/generate-manifests. See deploy/README.md.
+
+# Configuration shared by all nodes. Each node's name and addresses come from the StatefulSet's
+# environment variables. Do not put secrets here. The server reads this at startup.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -15,8 +14,7 @@ data:
     listener "tcp" {
       address         = "[::]:8200"
       cluster_address = "[::]:8201"
-      # Serves only health checks, without TLS, because the kubelet's gRPC probes do not support
-      # TLS.
+      # Serves only health checks, without TLS, because the kubelet's gRPC probes do not support TLS.
       health_address  = "[::]:8202"
       tls_cert_file   = "/etc/tenure/tls/tls.crt"
       tls_key_file    = "/etc/tenure/tls/tls.key"
@@ -32,7 +30,7 @@ data:
       retry_join { leader_peer_addr = "tenure-2.tenure-internal:8201" }
     }
 
-    # Metrics contain no secrets and are served without TLS. networkpolicy.yaml restricts access.
+    # Metrics contain no secrets and are served without TLS. The NetworkPolicy restricts access.
     telemetry {
       prometheus_address = "[::]:9200"
     }

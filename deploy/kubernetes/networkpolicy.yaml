@@ -1,3 +1,5 @@
+# Generated from the Helm chart by deploy/helm/generate-manifests. See deploy/README.md.
+
 # Allowed inbound connections. The health port is omitted on purpose: only the kubelet needs it, and
 # network policies always allow traffic from a pod's own node.
 apiVersion: networking.k8s.io/v1
@@ -13,7 +15,7 @@ spec:
   policyTypes:
     - Ingress
   ingress:
-    # Clients, from any address. They need TLS and a token. Restrict this to your known clients.
+    # Clients, from any address. Restrict this to your known clients.
     - ports:
         - port: grpc
     # Traffic between Tenure nodes.

@@ -1,6 +1,8 @@
-# Quorum is two of three nodes, so a drain may evict one pod at a time. A sealed pod is not ready
-# and counts as unavailable, so the next drain waits until the evicted pod is unsealed. A sealed pod
-# still votes, which is why unhealthy pods are not always evictable.
+# Generated from the Helm chart by deploy/helm/generate-manifests. See deploy/README.md.
+
+# Keeps drains from breaking the quorum. A sealed pod is not ready and counts as unavailable, so the
+# next drain waits until the evicted pod is unsealed. A sealed pod still votes, which is why
+# unhealthy pods are not always evictable.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,19 +1,5 @@
-# The client service. It routes to unsealed pods, active or standby; each can serve any request.
-apiVersion: v1
-kind: Service
-metadata:
-  name: tenure
-  labels:
-    app.kubernetes.io/name: tenure
-spec:
-  selector:
-    app.kubernetes.io/name: tenure
-  ports:
-    - name: grpc
-      port: 8200
-      targetPort: grpc
-      appProtocol: grpc
----
+# Generated from the Helm chart by deploy/helm/generate-manifests. See deploy/README.md.
+
 # Stable DNS names, such as tenure-0.tenure-internal, for peer traffic and for addressing one node.
 # Pods that are not ready are included, because a sealed node votes, replicates and must be
 # reachable for unsealing.
@@ -36,3 +22,20 @@ spec:
     - name: peers
       port: 8201
       targetPort: peers
+---
+# The client service. It routes to ready pods, active or standby; each can serve any request.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tenure
+  labels:
+    app.kubernetes.io/name: tenure
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: tenure
+  ports:
+    - name: grpc
+      port: 8200
+      targetPort: grpc
+      appProtocol: grpc

@@ -1,3 +1,5 @@
+# Generated from the Helm chart by deploy/helm/generate-manifests. See deploy/README.md.
+
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,12 +16,10 @@ spec:
   # wait for the previous one. After a full outage the first pod has no quorum, so the cluster would
   # never start.
   podManagementPolicy: Parallel
-  # A restarted pod is sealed until an operator unseals it. RollingUpdate would restart pods on
-  # every applied change, even when no key holder is available, and waits only for readiness. With
-  # OnDelete, the operator deletes and unseals one pod at a time (deploy/README.md, "Upgrade").
+  # Without auto-unseal, a restarted pod is sealed until key holders unseal it, so the operator
+  # chooses when to restart each pod (deploy/README.md, "Upgrade").
   updateStrategy:
     type: OnDelete
-  # Volumes hold acknowledged writes, so they are never deleted automatically.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -29,19 +29,17 @@ spec:
         app.kubernetes.io/name: tenure
     spec:
       serviceAccountName: tenure
-      # Needed for Kubernetes auth (tokenreview.yaml).
       automountServiceAccountToken: true
+      # On SIGTERM the server transfers leadership, drains requests and closes its store. Leave a
+      # margin for a slow disk: with a shorter period, SIGKILL can interrupt requests.
+      terminationGracePeriodSeconds: 60
       # Otherwise Kubernetes injects variables named after services, such as TENURE_PORT.
       enableServiceLinks: false
-      # On SIGTERM the server transfers leadership (up to 5 s), drains requests (drain_timeout, 10
-      # s) and closes its store. With the preStop delay, that takes up to 25 s. The rest is a margin
-      # for a slow disk. With a shorter period, SIGKILL can interrupt requests.
-      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # This group owns the volume and the secret, which gives the user access to them.
+        # This group owns the volumes, which gives the user access to them.
         fsGroup: 65532
         # Avoid changing the ownership of every file at each start.
         fsGroupChangePolicy: OnRootMismatch
@@ -55,7 +53,7 @@ spec:
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: tenure
-      # Spread the pods over three zones if possible.
+      # Spread the pods over zones if possible.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -65,7 +63,6 @@ spec:
               app.kubernetes.io/name: tenure
       containers:
         - name: tenure
-          # Build the image from deploy/Dockerfile and set your registry.
           image: registry.example.com/tenure:0.1.0
           imagePullPolicy: IfNotPresent
           args:
@@ -80,8 +77,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # The node's name and advertised addresses. They stay the same when the pod moves to
-            # another machine or IP address.
+            # The node's name and advertised addresses.
             - name: TENURE_RAFT_NODE_ID
               value: $(POD_NAME)
             - name: TENURE_CLUSTER_ADDR
@@ -112,35 +108,36 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 150
           # Checks that the process and its disk respond. It passes while sealed, so that a pod
-          # waiting for key shares is not restarted. A stalled disk gets a minute to recover.
+          # waiting for key shares is not restarted.
           livenessProbe:
             grpc:
               port: 8202
               service: ""
-            periodSeconds: 10
-            timeoutSeconds: 5
             failureThreshold: 6
-          # Passes when the node is unsealed and its cluster has a leader.
+            initialDelaySeconds: 0
+            periodSeconds: 10
+            successThreshold: 1
+            timeoutSeconds: 5
+          # Passes when the node can serve requests.
           readinessProbe:
             grpc:
               port: 8202
               service: tenure.ready
-            periodSeconds: 2
-            timeoutSeconds: 5
             failureThreshold: 2
+            initialDelaySeconds: 0
+            periodSeconds: 1
+            successThreshold: 1
+            timeoutSeconds: 5
           lifecycle:
             preStop:
               # Let the service stop routing clients here before the server stops listening.
               sleep:
                 seconds: 5
           resources:
+            limits:
+              memory: 1Gi
             requests:
               cpu: 500m
-              memory: 1Gi
-            # The memory limit equals the request, so Kubernetes never swaps the container and keys
-            # cannot reach the disk through swap. There is no CPU limit, because a throttled leader
-            # misses heartbeats.
-            limits:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
@@ -161,8 +158,7 @@ spec:
         - name: config
           configMap:
             name: tenure-config
-        # tls.crt, tls.key and ca.crt, from cert-manager or created manually (deploy/README.md). The
-        # server reloads them when they change.
+        # tls.crt, tls.key and ca.crt. The server reloads them when they change.
         - name: tls
           secret:
             secretName: tenure-tls

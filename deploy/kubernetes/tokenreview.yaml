@@ -1,8 +1,7 @@
-# Lets Tenure validate service account tokens for Kubernetes auth (docs/kubernetes.md). This is
-# Tenure's only permission in the Kubernetes API. Omit this file if you do not use Kubernetes auth.
-#
-# A ClusterRoleBinding must name the account's namespace. Change it if Tenure does not run in
-# `tenure`.
+# Generated from the Helm chart by deploy/helm/generate-manifests. See deploy/README.md.
+
+# Lets Tenure validate service account tokens for the Kubernetes auth method. The subject must name
+# the namespace that Tenure runs in.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -16,4 +15,4 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: tenure
-    namespace: tenure
+    namespace: "tenure"

@@ -69,9 +69,11 @@ server:
   ha:
     enabled: "-"
     replicas: 3
-    # Override the advertised addresses. $(POD_NAME), $(POD_NAMESPACE) and $(POD_IP) are expanded.
-    apiAddr: null
-    clusterAddr: null
+    # The advertised addresses. $(POD_NAME), $(POD_NAMESPACE) and $(POD_IP) are expanded, and an
+    # empty value selects the pod's DNS name. Peers use the IP address, because cached DNS records
+    # lag behind a restart. If pods have IPv6 addresses, write https://[$(POD_IP)]:8201.
+    apiAddr: ""
+    clusterAddr: https://$(POD_IP):8201
     raft:
       enabled: true
       setNodeId: true
@@ -134,7 +136,7 @@ server:
 
   readinessProbe:
     enabled: true
-    periodSeconds: 2
+    periodSeconds: 1
     timeoutSeconds: 5
     failureThreshold: 2
     initialDelaySeconds: 0

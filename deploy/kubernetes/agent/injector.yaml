@@ -1,11 +1,5 @@
-# The webhook that injects an agent into annotated pods (docs/agent-kubernetes.md). It runs in
-# Tenure's namespace, `tenure`, which the webhook configuration must name.
-#
-# The Secret tenure-agent-injector-tls holds a certificate for tenure-agent-injector.tenure.svc. To
-# create it manually, see docs/agent-kubernetes.md. With cert-manager, create a Certificate with
-# that secretName, and annotate the MutatingWebhookConfiguration with
-#     cert-manager.io/inject-ca-from: tenure/tenure-agent-injector
-# instead of caBundle.
+# Generated from the Helm chart by deploy/helm/generate-manifests. See deploy/README.md.
+
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -22,7 +16,6 @@ metadata:
   labels:
     app.kubernetes.io/name: tenure-agent-injector
 spec:
-  # The injector is stateless. With two replicas, one can restart.
   replicas: 2
   selector:
     matchLabels:
@@ -34,12 +27,16 @@ spec:
     spec:
       serviceAccountName: tenure-agent-injector
       automountServiceAccountToken: false
+      # Otherwise Kubernetes injects variables named after services, such as TENURE_PORT.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        # This group owns the volumes, which gives the user access to them.
         fsGroup: 65532
+        # Avoid changing the ownership of every file at each start.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -59,22 +56,25 @@ spec:
             - name: AGENT_INJECT_LISTEN
               value: ":8080"
             - name: AGENT_INJECT_LOG_FORMAT
-              value: json
+              value: "json"
+            - name: AGENT_INJECT_LOG_LEVEL
+              value: "info"
+            - name: AGENT_INJECT_NATIVE_SIDECAR
+              value: "true"
+            - name: AGENT_INJECT_REVOKE_ON_SHUTDOWN
+              value: "false"
+            - name: AGENT_INJECT_TEMPLATE_CONFIG_EXIT_ON_RETRY_FAILURE
+              value: "true"
             - name: AGENT_INJECT_TLS_CERT_FILE
-              value: /etc/tenure/tls/tls.crt
+              value: "/etc/tenure/tls/tls.crt"
             - name: AGENT_INJECT_TLS_KEY_FILE
-              value: /etc/tenure/tls/tls.key
-            # Defaults for injected agents. Pod annotations override them.
+              value: "/etc/tenure/tls/tls.key"
             - name: AGENT_INJECT_VAULT_ADDR
-              value: https://tenure.tenure.svc:8200
+              value: "https://tenure.tenure.svc:8200"
+            - name: AGENT_INJECT_VAULT_CACERT_FILE
+              value: "/etc/tenure/ca/ca.crt"
             - name: AGENT_INJECT_VAULT_IMAGE
-              value: registry.example.com/tenure:0.1.0
-            # Tenure's CA certificate. The injector passes it to agents, so namespaces need no copy.
-            - name: AGENT_INJECT_VAULT_CACERT_BYTES
-              valueFrom:
-                secretKeyRef:
-                  name: tenure-tls
-                  key: ca.crt
+              value: "registry.example.com/tenure:0.1.0"
           ports:
             - name: https
               containerPort: 8080
@@ -98,11 +98,11 @@ spec:
               sleep:
                 seconds: 5
           resources:
+            limits:
+              memory: 256Mi
             requests:
               cpu: 50m
               memory: 64Mi
-            limits:
-              memory: 256Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -113,13 +113,23 @@ spec:
             - name: tls
               mountPath: /etc/tenure/tls
               readOnly: true
+            - name: ca
+              mountPath: /etc/tenure/ca
+              readOnly: true
+      # The injector reloads these files when they change.
       volumes:
-        # Reloaded when it changes.
         - name: tls
           secret:
             secretName: tenure-agent-injector-tls
             # 0440 (group-readable).
             defaultMode: 288
+        # Tenure's CA certificates. The injector passes them to agents, so namespaces need no copy.
+        - name: ca
+          secret:
+            secretName: tenure-tls
+            items:
+              - key: ca.crt
+                path: ca.crt
 ---
 apiVersion: v1
 kind: Service
@@ -148,9 +158,9 @@ webhooks:
     clientConfig:
       service:
         name: tenure-agent-injector
-        namespace: tenure
+        namespace: "tenure"
         path: /mutate
-      # The webhook's CA certificate, in base64. docs/agent-kubernetes.md shows how to set it.
+      # The webhook's CA certificate, in base64.
       caBundle: ""
     rules:
       - operations:
@@ -162,23 +172,27 @@ webhooks:
         resources:
           - pods
         scope: Namespaced
-    # While the webhook is down, pods start without an agent, and those that need secrets do not
-    # become ready. With Fail, no pod in the cluster could start, even without annotations.
+    # Only pods that ask for an agent depend on the webhook.
+    matchConditions:
+      - name: has-inject-annotation
+        expression: >-
+          has(object.metadata.annotations) &&
+          object.metadata.annotations.exists(name, name.endsWith('/agent-inject'))
     failurePolicy: Ignore
+    matchPolicy: Equivalent
     # Run again if a later webhook adds containers or volumes. A pod that already has its agent is
     # not changed.
     reinvocationPolicy: IfNeeded
     sideEffects: None
     timeoutSeconds: 10
-    # Exclude the pods that the webhook needs in order to start: its own, Tenure's and the system's.
     namespaceSelector:
       matchExpressions:
-        - key: kubernetes.io/metadata.name
-          operator: NotIn
-          values:
-            - kube-system
-            - kube-public
-            - tenure
+      - key: kubernetes.io/metadata.name
+        operator: NotIn
+        values:
+        - kube-system
+        - kube-public
+        - tenure
     objectSelector:
       matchExpressions:
         - key: app.kubernetes.io/name

@@ -1,7 +1,8 @@
 # A manually configured agent sidecar, equivalent to the one that injector.yaml generates from
 # annotations. The init container renders the file before the service starts, and the sidecar keeps
 # it up to date. Both log in with the pod's service account (docs/kubernetes.md creates the role
-# `shop`).
+# `shop`). First copy Tenure's CA certificate into the pod's namespace:
+#     kubectl create configmap tenure-ca --from-file=ca.crt
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -92,6 +93,16 @@ spec:
             - name: tls
               mountPath: /etc/tenure/tls
               readOnly: true
+        - name: agent
+          image: registry.example.com/tenure:0.1.0
+          # A native sidecar stops after the service, so this also works in a Job.
+          restartPolicy: Always
+          args:
+            - agent
+            - -config=/etc/tenure/agent/agent.hcl
+          resources: *resources
+          securityContext: *security
+          volumeMounts: *mounts
       containers:
         - name: orders
           image: registry.example.com/orders:1.0.0
@@ -101,14 +112,6 @@ spec:
             - name: secrets
               mountPath: /secrets
               readOnly: true
-        - name: agent
-          image: registry.example.com/tenure:0.1.0
-          args:
-            - agent
-            - -config=/etc/tenure/agent/agent.hcl
-          resources: *resources
-          securityContext: *security
-          volumeMounts: *mounts
       volumes:
         # In memory, so that secrets never reach a disk.
         - name: home

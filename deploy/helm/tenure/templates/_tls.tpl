@@ -43,12 +43,13 @@
 
 {{/*
 The generated CAs, as JSON: `keys` is the data of their Secret, and `bundle` is their certificates
-as PEM. Existing CAs are read from the cluster. The result is cached in the root context, because
+as PEM. Existing CAs are read from the cluster. The result is cached in .Release, because
 every template must see the same new CA.
 */}}
 {{- define "tenure.tls.authorities" -}}
-{{- if not (hasKey .Release "tenureAuthorities") }}
-  {{- $name := include "tenure.fullname" . }}
+{{- $name := include "tenure.fullname" . }}
+{{- $cache := print $name "/authorities" }}
+{{- if not (hasKey .Release $cache) }}
   {{- $wanted := .Values.tls.generated.authorities }}
   {{- $existing := lookup "v1" "Secret" .Release.Namespace (print $name "-ca-keys") }}
   {{- $stored := $existing.data | default dict }}
@@ -70,7 +71,7 @@ every template must see the same new CA.
     {{- $_ := set $keys (print . ".crt") $crt }}{{ $_ = set $keys (print . ".key") $key }}
     {{- $bundle = print $bundle (b64dec $crt) }}
   {{- end }}
-  {{- $_ := set .Release "tenureAuthorities" (dict "keys" $keys "bundle" $bundle) }}
+  {{- $_ := set .Release $cache (dict "keys" $keys "bundle" $bundle) }}
 {{- end }}
-{{- toJson .Release.tenureAuthorities }}
+{{- get .Release $cache | toJson }}
 {{- end }}
