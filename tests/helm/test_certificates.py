@@ -1,0 +1,96 @@
+"""Upgrades a release against a mock API server, which serves the Secrets of the last rendering."""
+
+import json
+import tempfile
+import threading
+import unittest
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from subprocess import run
+
+from chart import Rejected, Resources, render, secret_text
+
+SECRETS = ["tenure-tls", "tenure-agent-injector-tls"]
+DISCOVERY = {
+    "kind": "APIResourceList",
+    "groupVersion": "v1",
+    "resources": [{"name": "secrets", "kind": "Secret", "namespaced": True, "verbs": ["get"]}],
+}
+
+
+class Certificates(unittest.TestCase):
+    def setUp(self) -> None:
+        self.installed: Resources = {}
+        test = self
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                path = self.path.split("?")[0]
+                body = DISCOVERY if path == "/api/v1" else test.installed.get(f"Secret/{path.split('/')[-1]}")
+                self.send_response(200 if body else 404)
+                self.send_header("Content-Type", "application/json")
+                self.end_headers()
+                self.wfile.write(json.dumps(body or {}).encode())
+
+            def log_message(self, *_: object) -> None:
+                pass
+
+        server = HTTPServer(("127.0.0.1", 0), Handler)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.kubeconfig = self.directory / "kubeconfig"
+        self.kubeconfig.touch(0o600)
+        config = {
+            "clusters": [{"name": "mock", "cluster": {"server": f"http://127.0.0.1:{server.server_port}"}}],
+            "contexts": [{"name": "mock", "context": {"cluster": "mock"}}],
+            "current-context": "mock",
+        }
+        self.kubeconfig.write_text(json.dumps(config))
+        self.first = self.upgrade()
+
+    def upgrade(self, *values: str) -> Resources:
+        arguments = [f"--set={value}" for value in values]
+        self.installed = render("--dry-run=server", *arguments, kubeconfig=str(self.kubeconfig))
+        return self.installed
+
+    def trusts(self, client: Resources, server: Resources) -> bool:
+        """Returns whether the CAs of one release verify the certificates of another."""
+        bundle = self.directory / "ca.crt"
+        bundle.write_text(client["ConfigMap/tenure-ca"]["data"]["ca.crt"])
+        verify = ["openssl", "verify", "-CAfile", str(bundle)]
+        leaves = [secret_text(server, name, "tls.crt").encode() for name in SECRETS]
+        return all(run(verify, input=leaf, capture_output=True, check=False).returncode == 0 for leaf in leaves)
+
+    def test_an_upgrade_changes_nothing(self) -> None:
+        self.assertEqual(self.upgrade(), self.first)
+
+    def test_a_new_name_or_old_age_renews_the_certificate_under_the_same_ca(self) -> None:
+        named = self.upgrade("tls.extraDnsNames={secrets.example.com}")
+        named["Secret/tenure-tls"]["metadata"]["annotations"]["tenure.dev/renew-after"] = "1"
+        renewed = self.upgrade("tls.extraDnsNames={secrets.example.com}")
+        leaves = {secret_text(one, "tenure-tls", "tls.crt") for one in [self.first, named, renewed]}
+        self.assertEqual(len(leaves), 3)
+        self.assertTrue(self.trusts(self.first, renewed))
+
+    def test_each_step_of_a_rotation_works_with_the_previous_one(self) -> None:
+        before = self.first
+        for authorities in ["ca-1,ca-2", "ca-2,ca-1", "ca-2"]:
+            after = self.upgrade(f"tls.generated.authorities={{{authorities}}}")
+            self.assertTrue(self.trusts(before, after) and self.trusts(after, before), authorities)
+            before = after
+        self.assertFalse(self.trusts(before, self.first))
+        self.assertEqual(sorted(before["Secret/tenure-ca-keys"]["data"]), ["ca-2.crt", "ca-2.key"])
+
+    def test_a_rotation_cannot_skip_a_step(self) -> None:
+        with self.assertRaisesRegex(Rejected, "no client trusts it"):
+            self.upgrade("tls.generated.authorities={ca-2,ca-1}")
+        self.upgrade("tls.generated.authorities={ca-1,ca-2}")
+        with self.assertRaisesRegex(Rejected, "must include ca-1"):
+            self.upgrade("tls.generated.authorities={ca-2}")
+
+    def test_a_provided_certificate_is_never_replaced(self) -> None:
+        del self.installed["Secret/tenure-tls"]["metadata"]["annotations"]
+        with self.assertRaisesRegex(Rejected, "tls.source=secret"):
+            self.upgrade()

@@ -1,0 +1,141 @@
+"""Checks what the chart renders, and which values it rejects."""
+
+import re
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from chart import CHART, ROOT, VARIANTS, Rejected, Resources, helm, render, variant, yaml
+
+# The validator has no schemas for these.
+CUSTOM_KINDS = {"Certificate", "ServiceMonitor", "PrometheusRule"}
+
+# Arguments of --set, and a pattern for the error.
+REJECTED = [
+    ("server.replicas=3", "replicas"),
+    ("server.dev.enabled=true", "server.dev.enabled"),
+    ("server.ingress.enabled=true", "server.ingress.enabled"),
+    ("server.readinessProbe.path=/v1/sys/health", "path"),
+    ("server.enterpriseLicense.secretName=license", "enterpriseLicense"),
+    ("server.ha.config=x", "config"),
+    ("server.ha.raft.enabled=false", "server.ha.raft.enabled"),
+    ("csi.enabled=true", "csi.enabled"),
+    ("ui.serviceType=NodePort", "serviceType"),
+    ("global.openshift=true", "global.openshift"),
+    ("global.psp.enable=true", "global.psp.enable"),
+    ("injector.metrics.enabled=true", "injector.metrics.enabled"),
+    ("server.ha.enabled=true,server.standalone.enabled=true", "exactly one"),
+    ("server.standalone.config=x", "server.standalone.enabled"),
+    ("server.ha.raft.config=x", "health_address"),
+    ("server.ha.disruptionBudget.maxUnavailable=2", "quorum"),
+    ("server.serviceAccount.serviceDiscovery.enabled=false", "server.service.active.enabled"),
+    ("server.service.nodePort=30000", "server.service.type"),
+    ("server.backups.schedules.a.interval=1h,server.backups.schedules.a.storage_type=local", "existingClaim"),
+    ("server.backups.schedules.a.aws_secret_access_key=x", "aws_secret_access_key"),
+    ("server.enabled=false", "externalVaultAddr"),
+    ("tls.source=cert-manager", "issuerRef"),
+    ("tls.certManager.issuerRef.name=ca", "tls.source"),
+    ("injector.certs.caBundle=Y2E=", "secretName"),
+]
+
+
+def strategy(resources: Resources) -> str:
+    return str(resources["StatefulSet/tenure"]["spec"]["updateStrategy"]["type"])
+
+
+class Rendering(unittest.TestCase):
+    def test_variants_pass_lint_and_the_kubernetes_schemas(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            files = []
+            for name, values in VARIANTS.items():
+                helm("lint", "--strict", "--kube-version", "1.30.0", "--values", str(values), str(CHART))
+                files.append(Path(directory, f"{name}.yaml"))
+                built_in = (one for one in variant(name).values() if one["kind"] not in CUSTOM_KINDS)
+                files[-1].write_text(yaml.safe_dump_all(built_in))
+            validate = Path(sys.executable).with_name("kubernetes-validate")
+            for release in ["1.30", "1.37"]:
+                subprocess.run([validate, "--strict", "--quiet", "-k", release, *files], check=True)
+
+    def test_plain_manifests_are_up_to_date(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            subprocess.run([ROOT / "deploy/helm/generate-manifests", directory], check=True)
+            for path in Path(directory).rglob("*.yaml"):
+                committed = ROOT / "deploy/kubernetes" / path.relative_to(directory)
+                self.assertEqual(committed.read_text(), path.read_text(), "run deploy/helm/generate-manifests")
+
+    def test_immutable_fields_never_change(self) -> None:
+        """Kubernetes would refuse to upgrade an existing installation."""
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
+        expected = {
+            "serviceName": "tenure-internal",
+            "selector": {"matchLabels": {"app.kubernetes.io/name": "tenure"}},
+            "podManagementPolicy": "Parallel",
+            "volumeClaimTemplates": [
+                {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": claim}
+            ],
+        }
+        spec = variant("default")["StatefulSet/tenure"]["spec"]
+        self.assertEqual({key: spec[key] for key in expected}, expected)
+        selector = variant("default")["Deployment/tenure-agent-injector"]["spec"]["selector"]
+        self.assertEqual(selector, {"matchLabels": {"app.kubernetes.io/name": "tenure-agent-injector"}})
+
+    def test_unsupported_values_are_rejected_by_name(self) -> None:
+        for values, error in REJECTED:
+            with self.subTest(values), self.assertRaisesRegex(Rejected, error):
+                render("--set", values)
+
+    def test_only_auto_unseal_rolls_the_pods(self) -> None:
+        self.assertEqual(strategy(variant("default")), "OnDelete")
+        self.assertEqual(strategy(variant("auto-unseal")), "RollingUpdate")
+        # Its seal stanza is a comment.
+        self.assertEqual(strategy(variant("vault-helm")), "OnDelete")
+        migrating = 'server.extraConfig=seal "transit" {\n disabled = "true"\n}\nseal "static" {}'
+        self.assertEqual(strategy(render("--set-literal", migrating)), "OnDelete")
+
+    def test_a_new_configuration_changes_the_pods_but_scaling_does_not(self) -> None:
+        def template(resources: Resources) -> object:
+            return resources["StatefulSet/tenure"]["spec"]["template"]
+
+        before = template(variant("default"))
+        self.assertEqual(template(render("--set", "server.ha.replicas=5")), before)
+        self.assertNotEqual(template(render("--set", "server.logLevel=debug")), before)
+
+    def test_the_service_monitor_selects_every_pod_once(self) -> None:
+        resources = variant("auto-unseal")
+        monitor = resources["ServiceMonitor/tenure"]["spec"]
+        labels = monitor["selector"]["matchLabels"].items()
+        services = [one for one in resources.values() if one["kind"] == "Service"]
+        [selected] = [one["spec"] for one in services if labels <= one["metadata"]["labels"].items()]
+        self.assertTrue(selected["publishNotReadyAddresses"])
+        self.assertEqual(selected["ports"][0]["name"], monitor["endpoints"][0]["port"])
+
+    def test_the_alerts_are_included(self) -> None:
+        alerts = yaml.safe_load((ROOT / "deploy/monitoring/alerts.yaml").read_text())
+        *own, custom = variant("auto-unseal")["PrometheusRule/tenure"]["spec"]["groups"]
+        self.assertEqual(own, alerts["groups"])
+        self.assertEqual(custom["rules"][0]["alert"], "Custom")
+
+    def test_cert_manager_issues_the_secrets_that_pods_mount(self) -> None:
+        resources = variant("cert-manager")
+        self.assertEqual([key for key in resources if key.startswith("Secret/")], [])
+        for kind, name in [("StatefulSet", "tenure"), ("Deployment", "tenure-agent-injector")]:
+            volumes = resources[f"{kind}/{name}"]["spec"]["template"]["spec"]["volumes"]
+            [secret] = [one["secret"]["secretName"] for one in volumes if "secret" in one]
+            certificate = resources[f"Certificate/{name}"]["spec"]
+            self.assertEqual(certificate["secretName"], secret)
+            self.assertIn(f"{name}.prod.svc", certificate["dnsNames"])
+        webhook = resources["MutatingWebhookConfiguration/tenure-agent-injector-prod"]
+        annotations = webhook["metadata"]["annotations"]
+        self.assertEqual(annotations, {"cert-manager.io/inject-ca-from": "prod/tenure-agent-injector"})
+        self.assertNotIn("caBundle", webhook["webhooks"][0]["clientConfig"])
+
+    def test_values_in_the_readme_are_accepted(self) -> None:
+        examples = re.findall(r"^```yaml\n(.*?)^```", (ROOT / "deploy/README.md").read_text(), re.M | re.S)
+        self.assertTrue(examples)
+        for example in examples:
+            with self.subTest(example), tempfile.NamedTemporaryFile("w") as values:
+                values.write(example)
+                values.flush()
+                render("--values", values.name)
