@@ -18,7 +18,7 @@ use crate::{
     codec::{self, CodecError},
     files,
     limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILES_MAX},
-    state::StateError,
+    state::error::StateError,
     types::{SnapshotMeta, Vote},
 };
 

@@ -28,7 +28,10 @@ pub use self::{
 };
 use crate::{
     files,
-    state::{Generation, StateError, inspect},
+    state::{
+        error::StateError,
+        generation::{Generation, inspect},
+    },
     types::SnapshotMeta,
 };
 

@@ -10,7 +10,7 @@
 mod apply;
 mod closer;
 pub(crate) mod error;
-mod generation;
+pub(crate) mod generation;
 mod install;
 pub(crate) mod keys;
 mod machine;
@@ -31,7 +31,7 @@ use rocksdb::Cache;
 use tokio::sync::watch;
 
 use self::closer::Closer;
-pub(crate) use self::generation::{AppliedRecord, Generation, RowsRead, inspect, read_applied};
+pub(crate) use self::generation::{AppliedRecord, Generation, RowsRead, read_applied};
 pub use self::{
     error::StateError,
     generation::AppliedInfo,
