@@ -161,6 +161,34 @@ impl View {
         Ok(scan)
     }
 
+    /// Returns up to `limit` keys from `start` (inclusive) to `end` (exclusive), in order. It is
+    /// meant for statistics, so it neither fills the cache nor adds to the rows read. Blocks.
+    pub fn scan_keys(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+    ) -> Result<Vec<Bytes>, ViewError> {
+        self.check()?;
+        let mut options = uncached();
+        options.set_iterate_upper_bound(end);
+        let mut rows = self.0.snapshot.raw_iterator_opt(options);
+        rows.seek(start);
+        let mut keys = Vec::new();
+        while let Some(key) = rows.key().filter(|_| keys.len() < limit) {
+            keys.push(Bytes::copy_from_slice(key));
+            rows.next();
+        }
+        rows.status()?;
+        Ok(keys)
+    }
+
+    /// Returns whether a record exists. Like [`Self::scan_keys`], it does not add to the rows read.
+    pub fn contains_key(&self, key: &[u8]) -> Result<bool, ViewError> {
+        self.check()?;
+        Ok(self.0.snapshot.get_pinned(key)?.is_some())
+    }
+
     /// Passes every record from `start` (inclusive) to `end` (exclusive) to `visit`, in key order.
     /// Does not fill the cache, because it is meant for one pass over the whole state. Blocks.
     pub(crate) fn for_each_record<E: From<ViewError>>(

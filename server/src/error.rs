@@ -366,6 +366,10 @@ fn storage(error: &dyn std::error::Error) -> Error {
     let mut chain = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
+        // Only a record that fails to decrypt has this cause. The store counts its own errors.
+        if cause.is::<BarrierError>() {
+            crate::state::read_errors::counter().inc();
+        }
         chain = format!("{chain}: {cause}");
         source = cause.source();
     }

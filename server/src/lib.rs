@@ -13,6 +13,7 @@ pub mod expiration;
 pub mod ha;
 pub mod instance;
 pub mod limits;
+mod monitor;
 pub mod operations;
 mod pace;
 pub mod periodic;

@@ -255,6 +255,22 @@ pub const REVOKED_PATHS_SCAN_MS: u64 = 3_600_000;
 
 /// Interval at which a persistent problem is logged again.
 pub const PROBLEM_REPEAT_MS: u64 = 10 * 60 * 1_000;
+/// Interval at which certificates, voters, revocations and record counts are checked.
+pub const MONITOR_CHECK_MS: u64 = 1_000;
+/// A certificate is reported at most this long before it expires.
+pub const CERTIFICATE_WARNING_MS_MAX: u64 = 30 * 24 * 3_600_000;
+/// A short-lived certificate is reported when its lifetime divided by this number remains.
+pub const CERTIFICATE_WARNING_FRACTION: u32 = 5;
+/// A voter is reported as dead once its status has been unknown for this long.
+pub const VOTER_DEAD_MS: u64 = 7_000;
+/// A revocation that has been due for this long is reported as a backlog.
+pub const REVOCATION_BACKLOG_MS: u64 = 5 * 60 * 1_000;
+/// Maximum number of writes that wait to be counted. Beyond it, all records are counted again.
+pub const RECORD_CHANGES_MAX: usize = 1 << 18;
+/// Number of keys read at a time while all records are counted.
+pub const RECORD_COUNT_PAGE_ROWS: usize = 4_096;
+/// Delay before all records are counted again after a failed read.
+pub const RECORD_COUNT_RETRY_MS: u64 = 60_000;
 
 /// An audit device that takes longer than this for a write is treated as hung, and requests stop
 /// waiting for it.

@@ -50,11 +50,13 @@ use crate::{
     expiration::{self, Expiration},
     ha::{leadership, registration, versions},
     instance::Instance,
-    limits, periodic,
+    limits, monitor, periodic,
     pipeline::{ExternalWork, Pipeline},
     problems::Problems,
     seal::{Attempts, SealJoinGate, Sealer, ShareRateLimiter, provider_from_config, rotation},
-    state::{ExpirationWakeup, Keys, RateLimiter, SharedRevocations, State, StateObserver},
+    state::{
+        ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State, StateObserver,
+    },
     streams::Streams,
     telemetry::NodeMetrics,
 };
@@ -138,6 +140,7 @@ async fn run_logged(
     let revoked = Arc::new(SharedRevocations::default());
     let wakeup = Arc::new(ExpirationWakeup::default());
     let rates = Arc::new(RateLimiter::default());
+    let records = Arc::new(RecordChanges::default());
     let credentials = Arc::new(CredentialManager::default());
     let handle = Arc::clone(&credentials);
     // The peer port starts before the pipeline that forwarded requests go to.
@@ -156,6 +159,7 @@ async fn run_logged(
             revoked: Arc::clone(&revoked),
             wakeup: Arc::clone(&wakeup),
             rates: Arc::clone(&rates),
+            records: Arc::clone(&records),
             on_revocation_queued: Box::new(move || handle.notify_queued()),
         }),
         Arc::new(gate),
@@ -229,6 +233,15 @@ async fn run_logged(
             stop.clone(),
         ));
     }
+    let certificates = listeners
+        .iter()
+        .filter_map(|listener| Some((listener.address.to_string(), listener.tls()?)))
+        .collect();
+    let checks = monitor::run(Arc::clone(&pipeline.instance), records, certificates);
+    let stopped = stop.clone();
+    tasks.spawn(async move {
+        stopped.run_until_cancelled(checks).await;
+    });
     tasks.spawn(leadership::run(
         node.clone(),
         Arc::clone(&keys),

@@ -44,6 +44,7 @@ mod logins;
 mod logs;
 mod main_path;
 mod membership;
+mod monitoring;
 mod openbao_policies;
 mod operator_errors;
 mod partition;

@@ -9,7 +9,7 @@ use crate::{
     random::Random,
     state::{
         LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord, LeaseQuotaRemovals,
-        LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, Row, Txn, View, range_of,
+        LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, ReadError, Row, Txn, View, range_of,
     },
     token::{Permit, Plan},
     types::{Path, limits::LEASE_QUOTAS_MAX},
@@ -141,11 +141,21 @@ fn delete_counters(txn: &mut Txn, id: u64) {
     txn.delete::<LeaseQuotaRemovals>(&id);
 }
 
-fn with_count(view: &View<'_>, quota: LeaseQuotaRecord) -> Result<LeaseCount, QuotaError> {
+fn with_count(view: &View<'_>, quota: LeaseQuotaRecord) -> Result<LeaseCount, ReadError> {
     let added = view.get::<LeaseQuotaCreations>(&quota.id)?;
     let removals = view.get::<LeaseQuotaRemovals>(&quota.id)?;
     let count = live_count(added.as_ref(), removals.as_ref());
     Ok(LeaseCount { quota, count })
+}
+
+/// Returns all quotas and their counts, for the node's metrics.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn lease_count_usage(view: &View<'_>) -> Result<Vec<LeaseCount>, ReadError> {
+    let row = view.get::<LeaseQuotas>(&())?;
+    let quotas = row.into_iter().flat_map(|row| row.value.quotas);
+    quotas.map(|quota| with_count(view, quota)).collect()
 }
 
 /// Returns a quota and its count.
@@ -156,7 +166,7 @@ pub fn read_lease_count(permit: &Permit<'_, ReadLeaseCount>) -> Result<LeaseCoun
     let view = permit.context().view;
     let found = load(view)?.value.quotas.into_iter();
     let mut found = found.filter(|quota| quota.name == permit.action().0);
-    with_count(view, found.next().ok_or(QuotaError::NotFound)?)
+    Ok(with_count(view, found.next().ok_or(QuotaError::NotFound)?)?)
 }
 
 /// Returns up to `limit` quotas whose names follow `after`.

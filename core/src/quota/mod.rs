@@ -22,8 +22,8 @@ pub(crate) use count::{admit_lease, admit_token, tally_token_removal};
 pub use error::QuotaError;
 pub use initial_scan::count_existing;
 pub use lease_count::{
-    LeaseCount, LeaseCountPage, delete_lease_count, list_lease_counts, read_lease_count,
-    write_lease_count,
+    LeaseCount, LeaseCountPage, delete_lease_count, lease_count_usage, list_lease_counts,
+    read_lease_count, write_lease_count,
 };
 pub use path::QuotaPath;
 pub use rate::{RateDecision, RateRule, RateRules, RateWindow};

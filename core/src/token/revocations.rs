@@ -145,6 +145,12 @@ impl Revocations {
         self.prefixes.len()
     }
 
+    /// Returns whether a token or prefix tombstone from this revision or earlier awaits cleanup.
+    pub fn awaits_cleanup_up_to(&self, revision: u64) -> bool {
+        self.tombstones.iter().any(|(_, at)| *at <= revision)
+            || self.prefixes.iter().any(|(_, at)| *at <= revision)
+    }
+
     /// Returns whether a path tombstone could revoke a token created at this revision.
     pub(super) fn may_revoke_by_path(&self, created: u64) -> bool {
         self.last_path.is_some_and(|at| created <= at)

@@ -26,7 +26,7 @@ pub use layers::{
 pub use methods::Methods;
 pub use protocol::{Protocol, is_upload};
 pub use status::{APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details};
-pub use tls::{TlsError, TlsReload};
+pub use tls::{CertificateValidity, TlsError, TlsReload};
 
 use crate::config::{ListenAddress, ListenerConfig, ListenerTls, ProxyTrust};
 use crate::limits::EdgeLimits;

@@ -4,7 +4,7 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use rustls::server::WebPkiClientVerifier;
@@ -12,6 +12,7 @@ use rustls::{RootCertStore, ServerConfig, SupportedCipherSuite};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
+use x509_cert::{Certificate, der::Decode};
 
 use crate::config::{TlsFiles, TlsVersion, suite_has_name};
 use crate::limits::FILE_BYTES_MAX;
@@ -54,6 +55,21 @@ pub enum TlsError {
     Interrupted,
 }
 
+/// The validity period of a certificate, as times since the Unix epoch.
+#[derive(Clone, Copy, Debug)]
+pub struct CertificateValidity {
+    /// When it becomes valid.
+    pub not_before: Duration,
+    /// When it expires.
+    pub not_after: Duration,
+}
+
+/// The result of loading the files.
+struct Loaded {
+    config: Arc<ServerConfig>,
+    validity: Vec<CertificateValidity>,
+}
+
 /// The modification time, size and inode of each file, for detecting changes.
 type Stamp = Vec<Option<(SystemTime, u64, u64)>>;
 
@@ -65,7 +81,7 @@ pub struct TlsReload {
 
 struct Inner {
     files: ArcSwap<TlsFiles>,
-    current: ArcSwap<ServerConfig>,
+    current: ArcSwap<Loaded>,
     seen: Mutex<Stamp>,
 }
 
@@ -95,7 +111,12 @@ impl TlsReload {
 
     /// Returns the configuration for the next handshake.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
-        self.inner.current.load_full()
+        Arc::clone(&self.inner.current.load().config)
+    }
+
+    /// Returns the validity period of each certificate in the chain that is being served.
+    pub fn validity(&self) -> Vec<CertificateValidity> {
+        self.inner.current.load().validity.clone()
     }
 
     /// Reloads the current files, as on SIGHUP, or switches to `replacement`. On failure, the old
@@ -182,7 +203,7 @@ fn warn_if_readable_by_all(key: &Path) {
     }
 }
 
-fn build(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
+fn build(files: &TlsFiles) -> Result<Loaded, TlsError> {
     let chain = certificates("tls_cert_file", &files.cert_file)?;
     let key_pem = read("tls_key_file", &files.key_file)?;
     let key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(|_| TlsError::Content {
@@ -228,9 +249,25 @@ fn build(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
             builder.with_client_cert_verifier(verifier.build().map_err(|e| problem(e.to_string()))?)
         }
     };
+    let validity = chain.iter().filter_map(|der| validity(der)).collect();
     let mut config = builder.with_single_cert(chain, key)?;
     config.alpn_protocols = ALPN.iter().map(|name| name.to_vec()).collect();
-    Ok(config)
+    Ok(Loaded {
+        config: Arc::new(config),
+        validity,
+    })
+}
+
+/// Reads a certificate's validity period. A certificate that only TLS can parse is still served.
+fn validity(der: &[u8]) -> Option<CertificateValidity> {
+    let certificate = Certificate::from_der(der).inspect_err(|error| {
+        tracing::warn!(%error, "failed to parse a certificate in tls_cert_file; its expiry is not monitored");
+    });
+    let validity = certificate.ok()?.tbs_certificate.validity;
+    Some(CertificateValidity {
+        not_before: validity.not_before.to_unix_duration(),
+        not_after: validity.not_after.to_unix_duration(),
+    })
 }
 
 fn certificates(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {

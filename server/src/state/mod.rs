@@ -7,6 +7,8 @@ mod commit;
 mod keys;
 mod observer;
 mod rate_limits;
+pub mod read_errors;
+mod record_changes;
 mod store;
 mod waiting;
 mod wakeup;
@@ -27,11 +29,12 @@ use tenure_raft::{
 };
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::{backoff::Backoff, waiting::ActiveNodeWait};
+pub(crate) use self::{backoff::Backoff, store::store_error, waiting::ActiveNodeWait};
 pub use self::{
     keys::{Keys, KeysError, SealInfo, Unsealed},
     observer::{SharedRevocations, StateObserver},
     rate_limits::{RateLimitHeaders, RateLimited, RateLimiter},
+    record_changes::{Counted, RecordChanges},
     store::{StateView, transaction},
     waiting::WaitLimiter,
     wakeup::ExpirationWakeup,

@@ -13,7 +13,7 @@ use tenure_core::{
 };
 use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, State};
 
-use super::{ExpirationWakeup, Keys, RateLimiter, StateView};
+use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView};
 
 /// The current set of pending revocations. Readers get an immutable snapshot, which apply replaces.
 #[derive(Default)]
@@ -36,6 +36,8 @@ pub struct StateObserver {
     pub wakeup: Arc<ExpirationWakeup>,
     /// Notified when the rate limits change.
     pub rates: Arc<RateLimiter>,
+    /// Collects the writes that change the numbers of tokens and leases.
+    pub records: Arc<RecordChanges>,
     /// Called when an external credential is queued for revocation.
     pub on_revocation_queued: Box<dyn Fn() + Send + Sync>,
 }
@@ -44,6 +46,7 @@ impl ApplyObserver for StateObserver {
     fn applied(&self, applied: AppliedBatch<'_>) {
         self.keys.applied(applied.changes);
         self.rates.applied(applied.changes, applied.revision);
+        self.records.applied(applied.changes);
         let earliest = applied.changes.iter().filter_map(|change| match change {
             Change::Put { key, .. } => TimeIndex::time_of(key),
             _ => None,

@@ -12,6 +12,7 @@ use tenure_raft::{
     view::{View, ViewError},
 };
 
+use super::read_errors;
 use crate::random::SystemRandom;
 
 // `core` and `raft` do not depend on each other, so each declares the version it supports.
@@ -59,10 +60,14 @@ fn stored(record: Record) -> StoredRecord {
     }
 }
 
-fn store_error(error: ViewError) -> StoreError {
+/// Converts a view's error, and counts it unless the state was only replaced.
+pub(crate) fn store_error(error: ViewError) -> StoreError {
     match error {
         ViewError::GenerationReplaced => StoreError::Replaced,
-        other => StoreError::Failed(Box::new(other)),
+        other => {
+            read_errors::counter().inc();
+            StoreError::Failed(Box::new(other))
+        }
     }
 }
 

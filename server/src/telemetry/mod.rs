@@ -1,9 +1,11 @@
 //! The server's metrics, in addition to those that every process has. They never contain secrets,
-//! or users' names or values: labels come from fixed sets.
+//! or users' names or values. Labels come from fixed sets, or name something that an operator
+//! configured, such as a listener or a quota.
 
 mod expiration;
 mod proposed;
 mod store;
+mod values;
 
 use std::sync::Arc;
 
@@ -16,6 +18,9 @@ use tenure_edge::telemetry::Metrics;
 pub use expiration::ExpirationMetrics;
 pub use proposed::ProposedMetrics;
 pub use store::StoreMetrics;
+pub use values::{OptionalGauge, gauge_value, label_value};
+
+use crate::state::read_errors;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct MethodLabels {
@@ -48,6 +53,11 @@ impl NodeMetrics {
                 "requests_forwarded",
                 "Requests that this node forwarded to the active node",
                 metrics.forwarded.clone(),
+            );
+            registry.register(
+                "storage_read_errors",
+                "Reads of the state that failed on a disk error, a checksum or decryption",
+                read_errors::counter().clone(),
             );
             metrics.store.register(registry);
             metrics.expiration.register(registry);

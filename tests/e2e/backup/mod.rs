@@ -47,7 +47,7 @@ pub async fn restore(
 }
 
 /// Decodes a raw or archived snapshot, omitting the records that a restore writes.
-fn records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
+pub fn records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     unpacker.push(file);
     while let Some(chunk) = unpacker.next_chunk().map_err(text)? {

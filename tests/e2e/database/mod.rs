@@ -2,6 +2,7 @@
 //! interrupted.
 
 mod admin;
+mod backlog;
 mod fixture;
 mod hosts;
 mod interrupted;

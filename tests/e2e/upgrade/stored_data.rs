@@ -5,6 +5,7 @@ use tenure_core::cluster_version::ClusterVersion;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
 use super::fixture::Fixture;
+use crate::monitoring::wait_for_exact_counts;
 use crate::{ensure, run, text};
 
 #[test]
@@ -44,6 +45,7 @@ async fn for_each_fixture(test: impl AsyncFn(&Fixture) -> Outcome<()>) -> Outcom
 
 async fn check(fixture: &Fixture, cluster: &ServerCluster, version: u64) -> Outcome<()> {
     fixture.run_checks(cluster).await?;
+    wait_for_exact_counts(cluster, 0).await?;
     let found = cluster.members().await?.cluster_version;
     ensure(u64::from(found) == version, || {
         format!("the cluster version is {found}, expected {version}")

@@ -32,6 +32,8 @@ pub struct Input {
     pub bytes: Bytes,
     /// The `Content-Type` header.
     pub content_type: Option<HeaderValue>,
+    /// The `Accept` header.
+    pub accept: Option<HeaderValue>,
     /// The caller's token, for calls that default to it.
     pub own_token: Option<String>,
     /// Whether the client asked not to wait for completion.

@@ -1,5 +1,5 @@
-//! The `sys/metrics` route. It returns OpenMetrics text with `format=prometheus`, and otherwise
-//! Vault's JSON format.
+//! The `sys/metrics` route. It returns OpenMetrics text with `format=prometheus` or to a scraper
+//! that asks for it in the `Accept` header, and otherwise Vault's JSON format.
 
 use tenure_edge::telemetry::{OPEN_METRICS, summary};
 use tenure_proto::v1;
@@ -25,9 +25,28 @@ impl HttpCall for v1::GetMetricsRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        match input.query.get("format") {
-            Some("prometheus") => Reply::plain(response.text, OPEN_METRICS),
-            _ => Reply::bare(http::StatusCode::OK, summary(&response.text)),
+        let accept = input.accept.as_ref().and_then(|value| value.to_str().ok());
+        let is_text = match input.query.get("format") {
+            None | Some("") => accept.is_some_and(prefers_open_metrics),
+            Some(format) => format == "prometheus",
+        };
+        match is_text {
+            true => Reply::plain(response.text, OPEN_METRICS),
+            false => Reply::bare(http::StatusCode::OK, summary(&response.text)),
         }
     }
+}
+
+/// Returns whether an `Accept` header names one of the types that Vault takes for a scraper's, and
+/// does not name JSON first.
+fn prefers_open_metrics(accept: &str) -> bool {
+    let accept = accept.to_ascii_lowercase();
+    let mut choices = accept.split(',').filter_map(|range| {
+        if range.contains("application/openmetrics-text") || range.contains("prometheus/telemetry")
+        {
+            return Some(true);
+        }
+        range.contains("application/json").then_some(false)
+    });
+    choices.next().unwrap_or(false)
 }

@@ -37,7 +37,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header::CONTENT_TYPE,
+    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri,
+    header::{ACCEPT, CONTENT_TYPE},
     uri::PathAndQuery,
 };
 use tenure_edge::listen::RequestId;
@@ -243,6 +244,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         fields,
         bytes,
         content_type,
+        accept: parts.headers.get(ACCEPT).cloned(),
         own_token: caller.own_token(),
         is_async: false,
         window: ListWindow::default(),

@@ -58,6 +58,7 @@ fn input(pattern: &'static str, body: &str) -> Result<Input, Error> {
         fields: body::fields(None, body.as_bytes())?,
         bytes: Bytes::new(),
         content_type: None,
+        accept: None,
         own_token: Some("own".to_owned()),
         is_async: false,
         window: ListWindow::default(),

@@ -37,6 +37,7 @@ pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>
         fields: Fields::default(),
         bytes: Bytes::new(),
         content_type: None,
+        accept: None,
         own_token: None,
         is_async: false,
         window: response.window.clone(),

@@ -1,0 +1,82 @@
+//! Background checks that export metrics and report problems to operators. They read only this
+//! node's state, and never affect its readiness.
+
+mod backlog;
+mod certificates;
+mod quotas;
+mod record_counts;
+mod voters;
+
+use std::{sync::Arc, time::Duration};
+
+use tenure_edge::listen::TlsReload;
+use tokio::{task::spawn_blocking, time::sleep};
+
+use self::{
+    backlog::BacklogCheck, certificates::CertificateCheck, quotas::QuotaGauges,
+    record_counts::RecordCounter, voters::VoterCheck,
+};
+use crate::{
+    instance::Instance,
+    limits::MONITOR_CHECK_MS,
+    state::{RecordChanges, read_errors},
+};
+
+/// Problem kind: a read of the state has failed on this node.
+const STORAGE_READ_ERROR: &str = "storage_read_error";
+const CHECK_INTERVAL: Duration = Duration::from_millis(MONITOR_CHECK_MS);
+
+/// Runs the checks until the task is cancelled. `certificates` holds the address and the TLS
+/// configuration of each listener that has one.
+pub async fn run(
+    instance: Arc<Instance>,
+    changes: Arc<RecordChanges>,
+    certificates: Vec<(String, TlsReload)>,
+) {
+    // These are separate loops, so that a hung disk does not stop the checks that need none.
+    tokio::join!(
+        check_memory(&instance, certificates),
+        check_state(&instance, changes),
+    );
+}
+
+async fn check_memory(instance: &Instance, listeners: Vec<(String, TlsReload)>) {
+    let (metrics, problems) = (&instance.metrics.edge, &instance.problems);
+    let certificates = CertificateCheck::new(metrics, listeners);
+    let mut voters = VoterCheck::new(metrics);
+    loop {
+        certificates.check(problems);
+        if let Some(status) = instance.state.node.status() {
+            voters.check(&status, problems);
+        }
+        // Damaged data does not heal, so the problem lasts until the node restarts.
+        if let errors @ 1.. = read_errors::counter().get() {
+            let text = format!(
+                "Failed reads of the state since this node started: {errors}. Its disk or its data \
+                 may be damaged. See the log for the cause, and replace the node if it persists."
+            );
+            problems.set(STORAGE_READ_ERROR, text);
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn check_state(instance: &Arc<Instance>, changes: Arc<RecordChanges>) {
+    let metrics = &instance.metrics.edge;
+    let mut records = RecordCounter::new(metrics, changes);
+    let mut checks = (BacklogCheck::new(metrics), QuotaGauges::new(metrics));
+    loop {
+        let counts = records.update(&instance.state.node).await;
+        let instance = Arc::clone(instance);
+        let checked = spawn_blocking(move || {
+            let (backlog, quotas) = &mut checks;
+            backlog.check(&instance.state, counts, &instance.problems);
+            quotas.update(&instance.state);
+            checks
+        });
+        // The task fails only when the runtime shuts down.
+        let Ok(checked) = checked.await else { return };
+        checks = checked;
+        sleep(CHECK_INTERVAL).await;
+    }
+}
