@@ -1,0 +1,296 @@
+# Unit tests for `promtool test rules`. Each alert is checked just before it fires, when it fires,
+# and after its cause is gone. Series have one sample per minute.
+rule_files: [../../deploy/monitoring/alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: tenure_active{job="tenure",instance="a"}
+        values: 1x4 stale _x19 1x9
+      - series: tenure_active{job="tenure",instance="b"}
+        values: 0 stale
+    alert_rule_test:
+      - {alertname: TenureClusterDown, eval_time: 6m}
+      - alertname: TenureClusterDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: critical}
+            exp_annotations:
+              summary: No node of tenure responds to scrapes.
+              runbook: docs/operations/runbooks.md#tenureclusterdown
+      - {alertname: TenureClusterDown, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_active{job="tenure",instance="a"}
+        values: 1x4 0x40
+      - series: tenure_active{job="tenure",instance="b"}
+        values: 0x24 1x20
+    alert_rule_test:
+      - {alertname: TenureNoActiveNode, eval_time: 5m}
+      - alertname: TenureNoActiveNode
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: critical}
+            exp_annotations:
+              summary: tenure has no active node, so it serves no requests.
+              runbook: docs/operations/runbooks.md#tenurenoactivenode
+      - {alertname: TenureNoActiveNode, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="no_quorum"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureNoQuorum, eval_time: 5m}
+      - alertname: TenureNoQuorum
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: no_quorum, severity: critical}
+            exp_annotations:
+              summary: a cannot reach a leader with a quorum.
+              runbook: docs/operations/runbooks.md#tenurenoquorum
+      - {alertname: TenureNoQuorum, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: up{job="tenure",instance="a"}
+        values: 1x4 0x19 1x20
+      - series: tenure_active{job="tenure",instance="a"}
+        values: 1x4 stale
+      - series: up{job="other",instance="c"}
+        values: 0x45
+    alert_rule_test:
+      - {alertname: TenureNodeDown, eval_time: 9m}
+      - alertname: TenureNodeDown
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, severity: warning}
+            exp_annotations:
+              summary: a does not respond to scrapes.
+              runbook: docs/operations/runbooks.md#tenurenodedown
+      - {alertname: TenureNodeDown, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_unsealed{job="tenure",instance="a"}
+        values: 1x4 0x19 1x20
+    alert_rule_test:
+      - {alertname: TenureNodeSealed, eval_time: 9m}
+      - alertname: TenureNodeSealed
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, severity: warning}
+            exp_annotations:
+              summary: a is sealed or not initialized.
+              runbook: docs/operations/runbooks.md#tenurenodesealed
+      - {alertname: TenureNodeSealed, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="dead_voter"}
+        values: 0x4 1x19 0x20
+      - series: tenure_problem{job="tenure",instance="b",kind="dead_voter"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureDeadVoter, eval_time: 9m}
+      - alertname: TenureDeadVoter
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: A voter of tenure does not respond to its peers.
+              runbook: docs/operations/runbooks.md#tenuredeadvoter
+      - {alertname: TenureDeadVoter, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_raft_term{job="tenure",instance="a"}
+        values: 10x15 11+1x5 16x30
+      - series: tenure_raft_term{job="tenure",instance="b"}
+        values: 0x15 11+1x5 16x30
+    alert_rule_test:
+      - {alertname: TenureFrequentElections, eval_time: 20m}
+      - alertname: TenureFrequentElections
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: tenure held more than five elections in 15 minutes.
+              runbook: docs/operations/runbooks.md#tenurefrequentelections
+      - {alertname: TenureFrequentElections, eval_time: 40m}
+  - interval: 1m
+    input_series:
+      - series: tenure_requests_total{job="tenure",instance="a",method="/v1/a",code="OK"}
+        values: 0+100x45
+      - series: tenure_requests_total{job="tenure",instance="a",method="/v1/a",code="PERMISSION_DENIED"}
+        values: 0+100x45
+      - series: tenure_requests_total{job="tenure",instance="a",method="/v1/sys/health",code="UNAVAILABLE"}
+        values: 0+100x45
+      - series: tenure_requests_total{job="tenure",instance="a",method="/v1/a",code="UNAVAILABLE"}
+        values: 0x9 100+100x9 1000x25
+    alert_rule_test:
+      - {alertname: TenureHighErrorRate, eval_time: 14m}
+      - alertname: TenureHighErrorRate
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: More than 5% of the requests to tenure fail with a server error.
+              runbook: docs/operations/runbooks.md#tenurehigherrorrate
+      - {alertname: TenureHighErrorRate, eval_time: 30m}
+  - interval: 1m
+    input_series:
+      - series: tenure_requests_shed_total{job="tenure",instance="a",reason="full"}
+        values: 0x4 10+10x14 150x25
+    alert_rule_test:
+      - {alertname: TenureLoadShedding, eval_time: 14m}
+      - alertname: TenureLoadShedding
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, severity: warning}
+            exp_annotations:
+              summary: a keeps rejecting requests at a resource limit.
+              runbook: docs/operations/runbooks.md#tenureloadshedding
+      - {alertname: TenureLoadShedding, eval_time: 30m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="audit_blocked"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureAuditBlocked, eval_time: 5m}
+      - alertname: TenureAuditBlocked
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: audit_blocked, severity: critical}
+            exp_annotations:
+              summary: No audit device works on a, so it rejects requests.
+              runbook: docs/operations/runbooks.md#tenureauditblocked
+      - {alertname: TenureAuditBlocked, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="storage_read_error"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureStorageReadError, eval_time: 4m}
+      - alertname: TenureStorageReadError
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: storage_read_error, severity: critical}
+            exp_annotations:
+              summary: a failed to read its own data.
+              runbook: docs/operations/runbooks.md#tenurestoragereaderror
+      - {alertname: TenureStorageReadError, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="disk_nearly_full"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureDiskNearlyFull, eval_time: 9m}
+      - alertname: TenureDiskNearlyFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: disk_nearly_full, severity: critical}
+            exp_annotations:
+              summary: The data disk of a is nearly full.
+              runbook: docs/operations/runbooks.md#tenuredisknearlyfull
+      - {alertname: TenureDiskNearlyFull, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="seal_provider_failing"}
+        values: 0x4 1x2 0x40
+      - series: tenure_problem{job="tenure",instance="a",kind="seal_check_failed"}
+        values: 0x7 1x16 0x20
+    alert_rule_test:
+      - {alertname: TenureSealProviderFailing, eval_time: 9m}
+      - alertname: TenureSealProviderFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, severity: critical}
+            exp_annotations:
+              summary: The seal provider fails for a, which may stay sealed after a restart.
+              runbook: docs/operations/runbooks.md#tenuresealproviderfailing
+      - {alertname: TenureSealProviderFailing, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="certificate_expiring"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureCertificateExpiring, eval_time: 9m}
+      - alertname: TenureCertificateExpiring
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: certificate_expiring, severity: warning}
+            exp_annotations:
+              summary: A TLS certificate of a is near its expiry.
+              runbook: docs/operations/runbooks.md#tenurecertificateexpiring
+      - {alertname: TenureCertificateExpiring, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_tls_certificate_expiry_timestamp_seconds{job="tenure",instance="a"}
+        values: 270x24 86400x20
+    alert_rule_test:
+      - {alertname: TenureCertificateExpired, eval_time: 4m}
+      - alertname: TenureCertificateExpired
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, severity: critical}
+            exp_annotations:
+              summary: A TLS certificate of a has expired.
+              runbook: docs/operations/runbooks.md#tenurecertificateexpired
+      - {alertname: TenureCertificateExpired, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="revocation_backlog"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureRevocationBacklog, eval_time: 9m}
+      - alertname: TenureRevocationBacklog
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: Revocations in tenure are overdue, so revoked credentials may still work.
+              runbook: docs/operations/runbooks.md#tenurerevocationbacklog
+      - {alertname: TenureRevocationBacklog, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="backup_overdue"}
+        values: 0x4 1x19 0x20
+    alert_rule_test:
+      - {alertname: TenureBackupOverdue, eval_time: 9m}
+      - alertname: TenureBackupOverdue
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: A scheduled snapshot of tenure is overdue.
+              runbook: docs/operations/runbooks.md#tenurebackupoverdue
+      - {alertname: TenureBackupOverdue, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_quota_lease_count_used{job="tenure",instance="a",name="jobs"}
+        values: 89x4 90x19 10x20
+      - series: tenure_quota_lease_count_max{job="tenure",instance="a",name="jobs"}
+        values: 100x45
+    alert_rule_test:
+      - {alertname: TenureLeaseQuotaNearlyFull, eval_time: 9m}
+      - alertname: TenureLeaseQuotaNearlyFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, name: jobs, severity: warning}
+            exp_annotations:
+              summary: The lease count quota jobs of tenure is at least 90% full.
+              runbook: docs/operations/runbooks.md#tenureleasequotanearlyfull
+      - {alertname: TenureLeaseQuotaNearlyFull, eval_time: 26m}
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="clock_skew"}
+        values: 0x4 1x19 0x20
+      - series: tenure_problem{job="tenure",instance="a",kind="dead_voter"}
+        values: 1x45
+      - series: tenure_problem{job="tenure",instance="a",kind="no_quorum"}
+        values: 1x45
+    alert_rule_test:
+      - {alertname: TenureProblem, eval_time: 9m}
+      - alertname: TenureProblem
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: clock_skew, severity: warning}
+            exp_annotations:
+              summary: a reports the problem clock_skew.
+              runbook: docs/operations/runbooks.md#tenureproblem
+      - {alertname: TenureProblem, eval_time: 26m}
