@@ -160,12 +160,13 @@ async fn check_token_lifetime(cluster: &ServerCluster, when: &str) -> Outcome<()
     let (token, _) = create_token(&cluster.client()?, request).await?;
     let created_at = Instant::now();
     let client = cluster.node(0)?.client_with_token(&token);
-    while client.lookup_self().await.is_ok() {
-        ensure(created_at.elapsed() < Duration::from_secs(8), || {
-            format!(
-                "{when}: a 5 s token is still valid after {:?}",
-                created_at.elapsed()
-            )
+    loop {
+        let age = created_at.elapsed();
+        if client.lookup_self().await.is_err() {
+            break;
+        }
+        ensure(age < Duration::from_secs(8), || {
+            format!("{when}: a 5 s token is still valid after {age:?}")
         })?;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -253,17 +254,18 @@ async fn check_short_lease_expires(cluster: &ServerCluster, through: usize) -> O
     let short = grant(cluster, through, 1).await?;
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
-        let timeout = Duration::from_secs(5);
-        wait_until("a one-second lease expires", timeout, async || {
-            match root.lookup_lease(&short).await {
+        wait_until(
+            "a one-second lease expires",
+            WAIT_TIMEOUT,
+            async || match root.lookup_lease(&short).await {
                 Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
                 Err(error) => Err(error.to_string()),
                 Ok(lease) => Err(format!(
                     "node {index} still returns it, with TTL {:?}",
                     lease.ttl
                 )),
-            }
-        })
+            },
+        )
         .await?;
     }
     Ok(())

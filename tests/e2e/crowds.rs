@@ -154,7 +154,7 @@ fn new_connection_does_not_evict_a_pending_first_call() {
         let writer = cluster
             .client_for_nodes(&[survivor])?
             .with_retry_window(Duration::ZERO);
-        let writer = writer.with_deadline(Duration::from_secs(5));
+        let writer = writer.with_deadline(WAIT_TIMEOUT);
         let write = tokio::spawn(async move { writer.create_token(token_request("first")).await });
         wait_until("the write waits", WAIT_TIMEOUT, async || {
             let in_flight =

@@ -83,7 +83,11 @@ fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
             user.run_ok(&["kv", "get", "-field=password", "secret/app"])
         });
         assert_eq!(password.await?.trim(), "abc");
-        assert!(cluster.process.log_tail(20).contains("node1 exited"));
+        wait_until("the exit is reported", WAIT_TIMEOUT, async || {
+            let log = cluster.process.log_tail(20);
+            ensure(log.contains("node1 exited"), || log)
+        })
+        .await?;
 
         cluster.process.interrupt();
         assert!(cluster.process.wait_exit(WAIT_TIMEOUT)?.success());

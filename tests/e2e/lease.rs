@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest, LeaseInfo};
 use tenure_client::{Client, Error, Secret};
 use tenure_tests::server_cluster::{
@@ -170,11 +171,7 @@ fn a_prefix_is_revoked_at_once() {
 #[test]
 fn expiry_is_on_time() {
     run("lease::expiry_is_on_time", async |scenario| {
-        let options = ServerOptions {
-            log_level: "debug".to_owned(),
-            ..ServerOptions::new(3)?
-        };
-        let mut cluster = start(scenario, options).await?;
+        let mut cluster = three_nodes(scenario).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(active)?;
         let mut ids = Vec::new();
@@ -193,7 +190,9 @@ fn expiry_is_on_time() {
             for index in 0..3 {
                 let id = &ids[0];
                 let found = cluster.root_at(index)?.lookup_lease(id).await;
-                found.map_err(|error| format!("expired early: {error}"))?;
+                if started.elapsed() < Duration::from_secs(3) {
+                    found.map_err(|error| format!("expired early: {error}"))?;
+                }
             }
         }
         let due = Duration::from_secs(3) + granted_by;
@@ -304,6 +303,16 @@ fn expiry_across_a_killed_leader() {
     });
 }
 
+/// Grants leases that last long enough to stop their node on a busy machine. Returns their IDs, and
+/// the time by which all have expired.
+async fn grant_short_leases(root: &Client) -> Outcome<(Vec<String>, Instant)> {
+    const TTL: i64 = 6;
+    let paths: Vec<_> = (0..20).map(|number| format!("short/{number}")).collect();
+    let ids = try_join_all(paths.iter().map(|path| grant(root, path, TTL))).await?;
+    let lifetime = Duration::from_secs(TTL.unsigned_abs()) + Duration::from_millis(100);
+    Ok((ids, Instant::now() + lifetime))
+}
+
 /// Leases expire while no node can be active. The next active node cleans them up promptly.
 #[test]
 fn leases_that_expired_without_a_leader_are_cleaned_up() {
@@ -312,11 +321,7 @@ fn leases_that_expired_without_a_leader_are_cleaned_up() {
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(active)?;
         let long_lease = grant(&root, "kept", 3600).await?;
-        let mut short = Vec::new();
-        for number in 0..20 {
-            short.push(grant(&root, &format!("short/{number}"), 2).await?);
-        }
-        let expired_by = Instant::now() + Duration::from_millis(2_100);
+        let (short, expired_by) = grant_short_leases(&root).await?;
         // With one node dead and one paused, there is no quorum.
         let paused = (active + 1) % 3;
         cluster.node_mut(paused)?.process()?.pause();
@@ -359,11 +364,7 @@ fn leases_that_expired_during_downtime_are_cleaned_up() {
         for id in [&long_lease, &renewed] {
             before.push(root.lookup_lease(id).await.map_err(text)?);
         }
-        let mut short = Vec::new();
-        for number in 0..20 {
-            short.push(grant(&root, &format!("short/{number}"), 2).await?);
-        }
-        let expired_by = Instant::now() + Duration::from_millis(2_100);
+        let (short, expired_by) = grant_short_leases(&root).await?;
         // A clean shutdown leaves no log entries to replay.
         cluster.node_mut(0)?.process()?.terminate();
         wait_until("the process exits", WAIT_TIMEOUT, async || {

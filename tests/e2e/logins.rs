@@ -104,14 +104,11 @@ fn lockout_survives_failover() {
         }
         let mut http = Http::connect(&cluster, active, "").await?;
         log_in(&mut http, LOGIN, "right").await?.must_be(403)?;
-        wait_until("the lock is committed", COMMIT_TIMEOUT, async || {
-            let log = cluster.node(active)?.log_tail();
-            ensure(
-                log.contains("locked out after too many failed logins"),
-                || log.clone(),
-            )
-        })
-        .await?;
+        // The node logs this once the lock is committed.
+        cluster
+            .node(active)?
+            .wait_for_log("locked out after too many failed logins")
+            .await?;
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active().await?;
         let mut http = Http::connect(&cluster, next, "").await?;

@@ -98,7 +98,7 @@ use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 /// A test that takes longer than this is considered hung.
-const TEST_TIMEOUT: Duration = Duration::from_secs(300);
+const TEST_TIMEOUT: Duration = Duration::from_secs(540);
 
 /// The indexes of a three-node cluster.
 const ALL: [usize; 3] = [0, 1, 2];

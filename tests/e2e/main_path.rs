@@ -1,7 +1,7 @@
 //! The basic token operations through the active node and the standbys. All nodes agree, and a
 //! standby never serves stale state.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tenure_client::Secret;
 use tenure_client::proto::{CreateTokenRequest, TokenInfo};
@@ -146,7 +146,7 @@ async fn lookup_on_all_nodes(
     token: &Secret,
     accessor: &str,
 ) -> Outcome<TokenInfo> {
-    let mut all = Vec::new();
+    let (started, mut all) = (Instant::now(), Vec::new());
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         let mut by_accessor = root.lookup_accessor(accessor).await.map_err(text)?;
@@ -168,7 +168,8 @@ async fn lookup_on_all_nodes(
     // The remaining TTL may decrease between two responses.
     let ttls: Vec<i64> = all.iter().map(ttl_seconds).collect();
     let spread = ttls.iter().max().unwrap() - ttls.iter().min().unwrap();
-    ensure(spread <= 2, || format!("ttl differs: {ttls:?}"))?;
+    let spread_max = 2 + started.elapsed().as_secs().cast_signed();
+    ensure(spread <= spread_max, || format!("ttl differs: {ttls:?}"))?;
     for info in &mut all {
         info.ttl = None;
     }

@@ -52,13 +52,15 @@ fn a_node_that_becomes_active_reads_no_leases() {
 /// Kills the active node, and returns how many rows the next active node reads until it has cleaned
 /// up an expired lease.
 async fn rows_read_on_activation(cluster: &mut ServerCluster) -> Outcome<u64> {
+    cluster.wait_converged().await?;
     let active = cluster.wait_active().await?;
-    let root = cluster.client()?;
-    root.grant_lease(lease("due", 2)).await.map_err(text)?;
     let mut before = Vec::new();
     for node in &cluster.nodes {
         before.push(metric_value(node, ROWS_READ).await?);
     }
+    // The node must die before it can clean this lease up itself.
+    let root = cluster.client()?;
+    root.grant_lease(lease("due", 3)).await.map_err(text)?;
     cluster.node_mut(active)?.kill();
     let next = match cluster.nodes.len() {
         1 => {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::streams::grant_lease;
 use crate::{create_token, ensure, others, run, seconds, text, three_nodes, token_request};
 
-const PERIOD_SECONDS: i64 = 4;
+const PERIOD_SECONDS: i64 = 6;
 
 #[test]
 fn a_watch_survives_a_pause_that_outlasts_its_token() {

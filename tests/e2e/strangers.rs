@@ -178,11 +178,10 @@ fn duplicate_name_does_not_evict_a_live_member() {
             )
             .await?;
             let active = cluster.wait_active().await?;
-            let log = cluster.node_mut(active)?.process()?.stderr().to_owned();
-            let log = std::fs::read_to_string(log).map_err(text)?;
-            ensure(log.contains("uses the name of a running member"), || {
-                "the leader logged no warning".into()
-            })?;
+            cluster
+                .node(active)?
+                .wait_for_log("uses the name of a running member")
+                .await?;
             scenario.log("the live member was kept");
 
             cluster.node_mut(victim)?.kill();
@@ -239,12 +238,8 @@ fn join_challenge_does_not_reveal_the_root_key() {
             ensure(challenge_data[0] != challenge_data[1], || {
                 "both nodes returned the same key".into()
             })?;
-            let log = cluster.node_mut(0)?.process()?.stderr().to_owned();
-            let log = std::fs::read_to_string(log).map_err(text)?;
-            ensure(
-                log.contains("admitted a new node that has access to the seal provider"),
-                || "the leader logged no warning".into(),
-            )?;
+            let warning = "admitted a new node that has access to the seal provider";
+            cluster.node(0)?.wait_for_log(warning).await?;
 
             cluster.options.storage = "  join_token_required = true\n".into();
             for index in 0..2 {

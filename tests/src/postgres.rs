@@ -201,7 +201,7 @@ impl Postgres {
         let port = self.address.port().to_string();
         client
             .env("PGPASSWORD", password)
-            .env("PGCONNECT_TIMEOUT", "5");
+            .env("PGCONNECT_TIMEOUT", "30");
         client.args(["-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-d", "postgres"]);
         client.arg("-h").arg(self.address.ip().to_string());
         client.args(["-p", &port, "-U", user, "-c", statement]);

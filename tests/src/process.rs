@@ -82,9 +82,17 @@ impl Process {
         }
     }
 
-    /// Pauses the process with SIGSTOP.
+    /// Pauses the process with SIGSTOP, and waits for it to stop. On a busy machine, its threads
+    /// can serve further requests before one of them handles the signal.
     pub fn pause(&mut self) {
         self.signal(Signal::STOP);
+        let stat = format!("/proc/{}/stat", self.pid());
+        let _ = try_eventually(Duration::from_secs(10), || {
+            match fs::read_to_string(&stat) {
+                Ok(stat) if !stat.contains(") T ") && !stat.contains(") Z ") => Err(()),
+                _ => Ok(()),
+            }
+        });
     }
 
     /// Resumes the process with SIGCONT.

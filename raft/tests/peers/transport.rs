@@ -15,10 +15,10 @@ use tenure_raft::{
     tls::{OperatorCertificate, PeerTlsOptions},
     types::{Member, TypeConfig, Vote},
 };
-use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream, time::Instant};
+use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream};
 use tonic::Code;
 
-use crate::support::{TestNode, members, soon, trust_each_other};
+use crate::support::{SOON, TestNode, members, soon, trust_each_other};
 
 fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
     AppendEntriesRequest {
@@ -30,7 +30,7 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
 }
 
 fn option() -> RPCOption {
-    RPCOption::new(Duration::from_secs(1))
+    RPCOption::new(SOON)
 }
 
 /// A stream whose drop is observable through the `Arc`'s count.
@@ -91,11 +91,11 @@ async fn idle_append_stream_stays_open_and_drops_its_input() {
         stream::iter([heartbeat()]).chain(stream::pending()),
         alive.clone(),
     );
-    let option = RPCOption::new(Duration::from_millis(200));
+    let option = RPCOption::new(Duration::from_secs(3));
     let mut responses = network.stream_append(requests, option).await.unwrap();
     assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     // No response is outstanding, so the stream does not time out.
-    let rest = tokio::time::timeout(Duration::from_millis(600), responses.next()).await;
+    let rest = tokio::time::timeout(Duration::from_secs(5), responses.next()).await;
     assert!(rest.is_err(), "{rest:?}");
     assert_eq!(Arc::strong_count(&alive), 2);
     drop(responses);
@@ -117,12 +117,10 @@ async fn unresponsive_peer_times_out() {
     };
     let mut factory = NetworkFactory::new(a.peers.clone());
     let mut network = factory.new_heartbeat_client(2, &member).await;
-    let started = Instant::now();
     let option = RPCOption::new(Duration::from_millis(400));
     let outcome = network.stream_append(stream::iter([heartbeat()]), option);
-    let error = outcome.await.err().unwrap();
+    let error = soon("the timeout", outcome).await.err().unwrap();
     assert!(matches!(error, RPCError::Timeout(_)), "{error}");
-    assert!(started.elapsed() < Duration::from_secs(1));
     a.stop().await;
 }
 

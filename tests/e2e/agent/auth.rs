@@ -66,7 +66,7 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
         async |scenario| {
             let mut cluster = three_nodes(scenario).await?;
             let dir = scenario.dir();
-            let role = json!({"token_ttl": "6s", "token_policies": "default"});
+            let role = json!({"token_ttl": "12s", "token_policies": "default"});
             setup_approle(&cluster, dir, role).await?;
             let agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;
             let sink = dir.join("token");

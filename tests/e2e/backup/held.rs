@@ -12,6 +12,8 @@ use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request
 /// Plaintext key prefixes of the lease and token tables.
 const LEASES: [u8; 2] = [2, 23];
 const TOKENS: [u8; 2] = [2, 16];
+/// Long enough to save a snapshot on a busy machine.
+const TTL_SECONDS: i64 = 8;
 /// Longer than cleanup would take if it were not held.
 const CLEANUP_WAIT: Duration = Duration::from_secs(3);
 
@@ -30,12 +32,12 @@ fn expired_records_remain_until_expiration_resumes() {
             let root = cluster.client()?;
             let request = GrantLeaseRequest {
                 path: "held/one".to_owned(),
-                ttl: seconds(3),
+                ttl: seconds(TTL_SECONDS),
                 ..GrantLeaseRequest::default()
             };
             let id = root.grant_lease(request).await.map_err(text)?.lease_id;
             let mut short = token_request("short");
-            short.ttl = seconds(3);
+            short.ttl = seconds(TTL_SECONDS);
             let (token, _) = create_token(&root, short).await?;
             let file = save(&root).await?;
             let saved = super::records(&file)?;

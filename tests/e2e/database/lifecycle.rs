@@ -125,8 +125,9 @@ fn users_are_revoked_after_a_database_outage() {
     run(
         "database::lifecycle::users_are_revoked_after_a",
         async |scenario| {
-            let (_cluster, mut database, mut http) = with_database(scenario, ("4s", "1h")).await?;
-            for _ in 0..20 {
+            // No lease may expire before the database is down, even on a busy machine.
+            let (_cluster, mut database, mut http) = with_database(scenario, ("12s", "1h")).await?;
+            for _ in 0..10 {
                 http.request("GET", "db/creds/app", "")
                     .await?
                     .must_be(200)?;
@@ -136,6 +137,7 @@ fn users_are_revoked_after_a_database_outage() {
                 .await?
                 .must_be(200)?;
             let lease = json!({"lease_id": User::from_response(&response)?.lease}).to_string();
+            let all_expired = Instant::now() + Duration::from_secs(13);
             database.stop()?;
             scenario.log("the database is down");
             // No user can be created, and leases that await revocation stay visible.
@@ -171,13 +173,13 @@ fn users_are_revoked_after_a_database_outage() {
                         .await?;
                     let keys = listed.json()["data"]["keys"].as_array().map_or(0, Vec::len);
                     ensure(
-                        counted.json()["data"]["lease_count"] == 21 && keys == 21,
+                        counted.json()["data"]["lease_count"] == 11 && keys == 11,
                         || format!("{counted:?}"),
                     )
                 },
             )
             .await?;
-            tokio::time::sleep(Duration::from_secs(5)).await;
+            tokio::time::sleep_until(all_expired.into()).await;
             database.resume()?;
             scenario.log("the database is back");
             wait_for_no_users(&database).await?;

@@ -81,7 +81,7 @@ fn revocations_drop_users_while_expiration_is_held() {
             }
 
             // An expired user remains, and its lease stays visible, until it is revoked explicitly.
-            let short = json!({"creation_statements": CREATION, "default_ttl": "2s"});
+            let short = json!({"creation_statements": CREATION, "default_ttl": "5s"});
             role(&mut http, "short", short).await?;
             let user = User::from_response(&http.request("GET", "db/creds/short", "").await?)?;
             wait_until("the lease is reported as expired", DB_TIMEOUT, async || {

@@ -6,7 +6,7 @@ use tenure_proto::Rpc;
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 
 use super::client::{Call, Protocol};
-use super::{Node, WINDOW, lookup_self, start_all};
+use super::{INFLIGHT, Node, WINDOW, lookup_self, start_all};
 use crate::ensure;
 use crate::streams::grant_lease;
 
@@ -57,7 +57,9 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
         .await?;
         client.expect_ok(&lookup_self()).await?;
         node.serves_others(protocol, &large).await?;
+        // A request that is rejected late would be counted for the next protocol.
         drop(pending);
+        node.wait_for_metric(INFLIGHT, 0).await?;
     }
     idle_streams_hold_no_bytes(node, limit).await
 }

@@ -30,6 +30,7 @@ const MEMORY_CAP_KIB: usize = 1 << 20;
 const PEAK_MEMORY_MAX: usize = 384 << 20;
 /// The default flow-control window of HTTP/2.
 const WINDOW: u32 = 65_535;
+const INFLIGHT: &str = "tenure_requests_inflight";
 
 macro_rules! rows {
     ($($row:literal => $module:ident::$test:ident,)*) => {

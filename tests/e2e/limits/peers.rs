@@ -1,5 +1,6 @@
 //! The limits on the peer port.
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use tenure_proto::internal::{ChallengeRequest, join_service_client::JoinServiceClient};
@@ -41,21 +42,37 @@ pub async fn peer_handshakes(node: &mut Node, limit: usize) -> Outcome<()> {
 pub async fn non_member_connections(node: &mut Node, limit: usize) -> Outcome<()> {
     node.unseal().await?;
     let address = node.cluster.node(0)?.peer;
-    let mut connections = Vec::new();
+    let mut clients = Vec::new();
     for number in 0..limit + EXCESS {
         let dir = node.dir.join(format!("non-member-{number}"));
         std::fs::create_dir_all(&dir).map_err(text)?;
         let key = Arc::new(NodeKey::load_or_create(&dir).map_err(text)?);
         let peers = Peers::new(key, PeerTlsOptions::default()).map_err(text)?;
-        let joined = peers
-            .join_channel(&address.to_string(), JoinPin::Unpinned)
-            .await;
-        let mut client = JoinServiceClient::new(joined.map_err(text)?.0);
-        // The channel connects with its first request.
-        client.challenge(ChallengeRequest {}).await.map_err(text)?;
-        connections.push((client, peers));
+        let (channel, _) = wait_until("the node's key is known", WAIT_TIMEOUT, async || {
+            peers
+                .join_channel(&address.to_string(), JoinPin::Unpinned)
+                .await
+        })
+        .await?;
+        clients.push((JoinServiceClient::new(channel), peers));
     }
-    let std::net::IpAddr::V4(ip) = address.ip() else {
+    // Each `join_channel` made a short connection to learn the key, which also takes a slot.
+    wait_for_connections(address, 0).await?;
+    for (client, _) in &mut clients {
+        // The channel connects with its first request.
+        wait_until("the node responds", WAIT_TIMEOUT, async || {
+            client.challenge(ChallengeRequest {}).await
+        })
+        .await?;
+    }
+    wait_for_connections(address, limit).await
+}
+
+/// Waits until the node holds exactly `expected` connections on `address`.
+async fn wait_for_connections(address: SocketAddr, expected: usize) -> Outcome<()> {
+    // The ESTABLISHED and CLOSE_WAIT states.
+    const OPEN: [&str; 2] = ["01", "08"];
+    let IpAddr::V4(ip) = address.ip() else {
         return Err("the node has no IPv4 address".into());
     };
     let local = format!(
@@ -63,18 +80,15 @@ pub async fn non_member_connections(node: &mut Node, limit: usize) -> Outcome<()
         u32::from_ne_bytes(ip.octets()),
         address.port()
     );
-    wait_until(
-        "the excess connections are closed",
-        WAIT_TIMEOUT,
-        async || {
-            let sockets = std::fs::read_to_string("/proc/net/tcp").map_err(text)?;
-            let established = sockets.lines().filter(|line| {
-                let fields: Vec<_> = line.split_whitespace().collect();
-                fields[1] == local && fields[3] == "01"
-            });
-            let established = established.count();
-            ensure(established == limit, || format!("{established} are open"))
-        },
-    )
+    let description = format!("{expected} connections are open");
+    wait_until(&description, WAIT_TIMEOUT, async || {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").map_err(text)?;
+        let open = sockets.lines().filter(|line| {
+            let fields: Vec<_> = line.split_whitespace().collect();
+            fields[1] == local && OPEN.contains(&fields[3])
+        });
+        let open = open.count();
+        ensure(open == expected, || format!("{open} are open"))
+    })
     .await
 }

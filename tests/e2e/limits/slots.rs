@@ -4,18 +4,17 @@ use serde_json::json;
 use tenure_client::proto::{
     CreateTokenRequest, GetSealStatusRequest, RestoreSnapshotRequest, UnsealRequest,
 };
-use tenure_tests::server_cluster::Outcome;
+use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, wait_until};
 use tokio::io::AsyncWriteExt;
 
 use super::client::{Call, Protocol, connect};
-use super::{Node, WINDOW, expect_rejections, lookup_self, start_all};
+use super::{INFLIGHT, Node, WINDOW, expect_rejections, lookup_self, start_all};
 use crate::{ensure, text};
 
 /// How far the tests exceed a limit.
 const EXCESS: usize = 4;
 /// Requests on one HTTP/2 connection; below the server's limit for concurrent streams.
 const PER_CONNECTION: usize = 128;
-const INFLIGHT: &str = "tenure_requests_inflight";
 
 pub async fn connections(node: &mut Node, limit: usize) -> Outcome<()> {
     const EVICTED: &str = r#"tenure_connections_ended_total{listener="client",reason="gave_way"}"#;
@@ -122,7 +121,10 @@ pub async fn unsent_responses(node: &mut Node, limit: usize) -> Outcome<()> {
     drop(unread);
     node.wait_for_metric(INFLIGHT, 0).await?;
     let same_address = node.client_at(Protocol::Grpc, source, WINDOW);
-    same_address.expect_ok(&lookup_self()).await.map(drop)
+    wait_until("the slots are released", WAIT_TIMEOUT, async || {
+        same_address.expect_ok(&lookup_self()).await.map(drop)
+    })
+    .await
 }
 
 pub async fn early_key_shares(node: &mut Node, limit: usize) -> Outcome<()> {

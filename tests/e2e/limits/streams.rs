@@ -7,7 +7,7 @@ use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 
 use super::client::{Call, Protocol};
-use super::{Node, WINDOW};
+use super::{INFLIGHT, Node, WINDOW};
 use crate::ensure;
 
 const STREAMS_PER_TOKEN: usize = 64;
@@ -80,8 +80,7 @@ pub async fn health_watches(node: &mut Node, limit: usize) -> Outcome<()> {
             open.push(stream);
         }
         open.swap_remove(0).final_code().await?;
-        node.wait_for_metric("tenure_requests_inflight", limit)
-            .await?;
+        node.wait_for_metric(INFLIGHT, limit).await?;
     }
     Ok(())
 }

@@ -191,13 +191,13 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<In
         ..Link::default()
     });
     let client = cluster.root_at(leader)?.with_retry_window(Duration::ZERO);
-    let step_down = tokio::spawn(async move { client.step_down().await });
     let log = cluster.node_mut(leader)?.process()?.stderr().to_owned();
     let transfers = || {
         std::fs::read_to_string(&log)
             .map_or(0, |log| log.matches("transferring leadership to=").count())
     };
     let before = transfers();
+    let step_down = tokio::spawn(async move { client.step_down().await });
     wait_until("the transfer begins", WAIT_TIMEOUT, async || {
         ensure(transfers() > before || step_down.is_finished(), || {
             "not yet".into()

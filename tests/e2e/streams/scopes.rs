@@ -61,17 +61,17 @@ fn watch_delivers_only_authorized_events() {
                 let theirs = grant_lease(&two, &format!("{base}/theirs"), 3600).await?;
                 let sibling = grant_lease(&one, &format!("{base}-beside"), 3600).await?;
                 one.renew_lease(&mine, None).await.map_err(text)?;
-                let brief = grant_lease(&one, &format!("{base}/brief"), 1).await?;
                 one.revoke_lease(&mine).await.map_err(text)?;
+                let brief = grant_lease(&one, &format!("{base}/brief"), 1).await?;
                 let own_events = events(&mut own, 5).await?;
-                for event in &own_events[..3] {
+                for event in [0, 1, 3].map(|at| &own_events[at]) {
                     ensure(event.owner_accessor == accessor, || format!("{event:?}"))?;
                 }
                 let expected = [
                     format!("granted {mine}"),
                     format!("renewed {mine}"),
-                    format!("granted {brief}"),
                     format!("revoked {mine}"),
+                    format!("granted {brief}"),
                     format!("expired {brief}"),
                 ];
                 ensure(summaries(&own_events) == expected, || {

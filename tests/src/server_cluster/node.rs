@@ -14,8 +14,7 @@ use crate::clockshift::ClockShift;
 use crate::ports::{free_address, loopback};
 use crate::process::Process;
 
-/// The timeout of one request to one node. It is short so that a paused node does not delay
-/// polling.
+/// The timeout of a health check. It is short so that a paused node does not delay polling.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node of a cluster.
@@ -231,6 +230,23 @@ impl ServerNode {
             .unwrap_or_default()
     }
 
+    /// Waits until the log of the latest process contains `message`. The log is written in the
+    /// background, so a line can appear after the response to the request that caused it.
+    pub async fn wait_for_log(&self, message: &str) -> Outcome<()> {
+        let process = self
+            .process
+            .as_ref()
+            .ok_or("the node has not been started")?;
+        let label = format!("{} logs {message:?}", self.name);
+        wait_until(&label, WAIT_TIMEOUT, async || {
+            match fs::read_to_string(process.stderr()) {
+                Ok(log) if log.contains(message) => Ok(()),
+                _ => Err("not yet"),
+            }
+        })
+        .await
+    }
+
     /// Returns a client for only this node, without a token.
     pub fn client(&self) -> Client {
         self.client.clone()
@@ -247,10 +263,7 @@ impl ServerNode {
 
     /// Returns the seal status, without retries.
     pub async fn status(&self) -> Result<SealStatus, Error> {
-        let client = self
-            .client
-            .with_deadline(PROBE_TIMEOUT)
-            .with_retry_window(Duration::ZERO);
+        let client = self.client.with_retry_window(Duration::ZERO);
         client.seal_status().await
     }
 
