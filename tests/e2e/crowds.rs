@@ -231,7 +231,7 @@ fn forwarded_for_address_survives_forwarding() {
     run(name, async |scenario| {
         let options = ServerOptions {
             listener: "  x_forwarded_for_authorized_addrs = \"127.0.0.1\"\n".to_owned(),
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_stable_leader()
         };
         let mut cluster = start(scenario, options).await?;
         let request = tenure_client::proto::CreateTokenRequest {

@@ -5,7 +5,7 @@ use tenure_client::{CapabilitiesOf, Client};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use crate::http_client::Http;
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, stable_cluster, text, token_request};
 
 const MOUNTS_ONLY_POLICY: &str = r#"path "sys/mounts/*" { capabilities = ["read"] }"#;
 const SELF_READING_POLICY: &str = r#"path "sys/mounts/*" { capabilities = ["read"] }
@@ -32,7 +32,7 @@ async fn client_with_policy(
 #[test]
 fn denial_names_the_missing_capability_and_logs_the_rule() {
     run("denials::denial_names_the_missing", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let (blind, accessor) = client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
         let (seeing, _) = client_with_policy(&cluster, "seeing", SELF_READING_POLICY).await?;
         let expected = "permission denied: delete on sys/mounts/secret";
@@ -73,7 +73,7 @@ fn http_denial_starts_with_vaults_phrase() {
     run(
         "denials::http_denial_starts_with_vaults",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let (token, _) = create_token(&root, token_request("somebody")).await?;
             let mut http = Http::connect(&cluster, 2, token.expose()).await?;
@@ -99,7 +99,7 @@ fn http_denial_starts_with_vaults_phrase() {
 #[test]
 fn capabilities_are_explained_through_every_node() {
     run("denials::explain", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let (blind, accessor) = client_with_policy(&cluster, "blind", MOUNTS_ONLY_POLICY).await?;
         let paths = ["sys/mounts/secret", "elsewhere"];
         for index in 0..3 {

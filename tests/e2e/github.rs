@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
 use crate::https_stub::{HttpsStub, header};
-use crate::{ALL, ensure, recipes, run, secrecy, start, three_nodes};
+use crate::{ALL, ensure, recipes, run, secrecy, stable_cluster, start};
 
 const LOGIN: &str = "auth/github/login";
 const CONFIG: &str = "auth/github/config";
@@ -157,7 +157,7 @@ fn members_log_in_through_any_node() {
     run("github::members_log_in", async |scenario| {
         let options = ServerOptions {
             log_level: "trace".to_owned(),
-            ..ServerOptions::new(3)?
+            ..ServerOptions::new(3)?.with_stable_leader()
         };
         let mut cluster = start(scenario, options).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["QZJXKannVWPTGH"]).await?;
@@ -238,7 +238,7 @@ fn members_log_in_through_any_node() {
 #[test]
 fn all_github_tokens_are_revoked_at_once() {
     run("github::all_github_tokens_are_revoked", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["ann", "bob"]).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::connect(&cluster, active, root.expose()).await?;

@@ -7,13 +7,13 @@ use tonic::body::Body;
 use tonic::client::GrpcService;
 
 use crate::http_client::Http;
-use crate::{create_token, ensure, raw, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, raw, run, stable_cluster, text, token_request};
 
 /// Also checks that a lookup without a token in its body returns the caller's own token.
 #[test]
 fn tokens_agree_over_http_and_grpc_on_every_node() {
     run("http::tokens_agree_over_http_and", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root();
         let root = root.expose();
@@ -149,7 +149,7 @@ async fn json_over_http2(cluster: &ServerCluster, root: &str) -> Outcome<()> {
 #[test]
 fn lease_lifecycle_over_http() {
     run("http::lease_lifecycle_over_http", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let standby = cluster.standby().await?;
         let root = cluster.root();
         let mut http = Http::connect(&cluster, standby, root.expose()).await?;

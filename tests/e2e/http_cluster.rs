@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_u
 
 use crate::http_client::Http;
 use crate::http_rows::Rows;
-use crate::{ensure, run, three_nodes};
+use crate::{ensure, run, stable_cluster};
 
 /// The time limit for the cluster to converge.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -20,7 +20,7 @@ fn every_node_reports_cluster_status() {
     run(
         "http_cluster::every_node_reports_cluster",
         async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
+            let mut cluster = stable_cluster(scenario).await?;
             let active = cluster.wait_active().await?;
             let root = cluster.root();
             let leader = cluster.node(active)?.url();

@@ -5,13 +5,13 @@ use serde_json::json;
 use tenure_client::Secret;
 
 use crate::http_rows::Rows;
-use crate::{ensure, run, text, three_nodes};
+use crate::{ensure, run, stable_cluster, text};
 
 /// See "mounts" and "some sys paths answer at both places" in docs/semantics.md.
 #[test]
 fn mounts() {
     run("http_mounts::mounts", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
         let full = r#"{"type":"kv-v2","description":"d","local":false,"seal_wrap":false,
             "config":{"default_lease_ttl":"1h","max_lease_ttl":"","force_no_cache":false}}"#;
@@ -236,7 +236,7 @@ fn permission_in_a_mount_allows_looking_it_up() {
     run(
         "http_mounts::permission_in_a_mount_allows",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
             let policy = r#"path "kv/data/team/*" { capabilities = ["read", "create"] }"#;
             let policy = json!({ "policy": policy }).to_string();

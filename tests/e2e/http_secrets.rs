@@ -6,13 +6,13 @@ use tenure_tests::server_cluster::{Outcome, ServerOptions};
 
 use crate::http_client::Http;
 use crate::http_rows::Rows;
-use crate::{ensure, run, text, three_nodes};
+use crate::{ensure, run, stable_cluster, text};
 
 /// See "kv v1", "envelope", "errors" and "methods" in docs/semantics.md.
 #[test]
 fn kv1() {
     run("http_secrets::kv1", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let mut rows = Rows::connect(&cluster, cluster.root().expose()).await?;
         let none = r#"{"errors":[]}"#;
         rows.check_all(&[
@@ -124,7 +124,7 @@ async fn check_json_bombs(rows: &mut Rows) -> Outcome<()> {
 #[test]
 fn kv2() {
     run("http_secrets::kv2", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.root();
         let mut rows = Rows::connect(&cluster, root.expose()).await?;
         let v2 = r#"{"type":"kv","options":{"version":"2"}}"#;
@@ -291,7 +291,7 @@ fn kv2() {
 #[test]
 fn cubbyholes_and_unmounted_paths() {
     run("http_secrets::cubbyholes_and_unmounted", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.root();
         let mut rows = Rows::connect(&cluster, root.expose()).await?;
         let request_body = r#"{"policies":["default"],"ttl":"1h"}"#;
@@ -376,7 +376,8 @@ fn list_consumes_one_use_and_reads_one_state() {
     run(
         "http_secrets::list_consumes_one_use_and",
         async |scenario| {
-            let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
+            let cluster =
+                crate::start(scenario, ServerOptions::new(3)?.with_stable_leader()).await?;
             let root = cluster.root();
             let mut rows = Rows::connect(&cluster, root.expose()).await?;
             rows.check(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))

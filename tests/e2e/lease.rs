@@ -11,7 +11,9 @@ use tenure_tests::server_cluster::{
 };
 use tokio::time::Instant;
 
-use crate::{create_token, ensure, run, seconds, start, text, three_nodes, token_request};
+use crate::{
+    create_token, ensure, run, seconds, stable_cluster, start, text, three_nodes, token_request,
+};
 
 /// The TTL of leases that must outlive a failover. The test checks them before they expire, so it
 /// exceeds the failover time on the slowest machine.
@@ -59,7 +61,7 @@ async fn ensure_gone_on_all_nodes(cluster: &ServerCluster, ids: &[String]) -> Ou
 #[test]
 fn leases_through_every_node() {
     run("lease::leases_through_every_node", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         for through in 0..3 {
             let next = (through + 1) % 3;
             check_lifecycle(&cluster, through, next)
@@ -132,7 +134,7 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
 #[test]
 fn a_prefix_is_revoked_at_once() {
     run("lease::a_prefix_is_revoked_at_once", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (mut ids, mut owners) = (Vec::new(), Vec::new());
         for owner in 0..5 {
@@ -171,7 +173,7 @@ fn a_prefix_is_revoked_at_once() {
 #[test]
 fn expiry_is_on_time() {
     run("lease::expiry_is_on_time", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(active)?;
         let mut ids = Vec::new();

@@ -7,7 +7,7 @@ use serde_json::json;
 use tenure_tests::server_cluster::{Outcome, wait_until};
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, run, three_nodes};
+use crate::{ensure, run, stable_cluster, three_nodes};
 
 /// The timeout for a background commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ async fn log_in(http: &mut Http, path: &str, password: &str) -> Outcome<HttpResp
 #[test]
 fn users_log_in_through_any_node() {
     run("logins::users_log_in", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         let mut admin_request = async |method: &str, path: &str, body: &str| {
@@ -126,7 +126,7 @@ fn lockout_survives_failover() {
 #[test]
 fn locked_users_are_listed_and_unlocked_through_any_node() {
     run("logins::locked_users", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         let enable = r#"{"type":"userpass"}"#;

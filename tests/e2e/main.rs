@@ -130,6 +130,11 @@ async fn three_nodes(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(3)?).await
 }
 
+/// Like [`three_nodes`], for tests that need no election and that an unplanned one would fail.
+async fn stable_cluster(scenario: &Scenario) -> Outcome<ServerCluster> {
+    start(scenario, ServerOptions::new(3)?.with_stable_leader()).await
+}
+
 /// A cluster of one node, for tests whose subject is not replication.
 async fn single_node(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(1)?).await

@@ -8,13 +8,13 @@ use tenure_client::proto::{CreateTokenRequest, TokenInfo};
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, is_invalid_token};
 
-use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, seconds, stable_cluster, text, token_request};
 
 /// Creates, looks up, renews and revokes tokens, by ID and by accessor, through each node in turn.
 #[test]
 fn tokens_through_every_node() {
     run("main_path::tokens_through_every_node", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
         for through in 0..3 {
             let next = (through + 1) % 3;
@@ -266,7 +266,7 @@ async fn list(cluster: &ServerCluster) -> Outcome<()> {
 #[test]
 fn standbys_never_serve_stale_reads() {
     run("main_path::standbys_never_serve_stale", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let (token, accessor) = create_token(&cluster.client()?, token_request("stale")).await?;
         let mut reads = 0;
         for round in 0..150 * scale() {
@@ -320,7 +320,7 @@ fn request_id_makes_a_call_idempotent() {
     run(
         "main_path::request_id_makes_a_call_idempotent",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let request = CreateTokenRequest {
                 request_id: "0b5c-once".into(),
                 ..token_request("once")

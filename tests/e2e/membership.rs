@@ -15,7 +15,9 @@ use tenure_raft::tls::PeerTlsOptions;
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffic};
 
-use crate::{create_token, ensure, others, run, start, text, three_nodes, token_request};
+use crate::{
+    create_token, ensure, others, run, stable_cluster, start, text, three_nodes, token_request,
+};
 
 /// A fourth node joins a cluster under load with a quorum of shares, and serves requests.
 #[test]
@@ -232,7 +234,7 @@ fn peer_port_rejects_non_members() {
     run(
         "membership::peer_port_rejects_non_members",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let before = cluster.members().await?;
             for index in 0..3 {
                 for (rpc, code) in call_as_non_member(scenario, &cluster, index).await? {

@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::Outcome;
 use tokio::time::{Instant, sleep};
 
 use crate::http_rows::Rows;
-use crate::{ensure, run, text, three_nodes};
+use crate::{ensure, run, stable_cluster, text};
 
 /// The time until a rule expires, long enough to use it first.
 const RULE_TTL: Duration = Duration::from_secs(8);
@@ -39,7 +39,7 @@ fn openbao_restrictions_are_enforced() {
     run(
         "openbao_policies::openbao_restrictions_are",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.root().expose().to_owned();
             let mut rows = Rows::connect(&cluster, &root).await?;
             let mount = ("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, "");

@@ -6,7 +6,7 @@ use tenure_client::{Applied, Health, Peer};
 use tenure_tests::process::copy_dir;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use crate::{create_token, ensure, others, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, others, run, stable_cluster, text, three_nodes, token_request};
 
 /// Waits until a node's process fails with `message` in its log.
 async fn fails_with(cluster: &mut ServerCluster, index: usize, message: &str) -> Outcome<()> {
@@ -44,7 +44,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
     run(
         "operator_errors::a_follower_from_an_older_copy",
         async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
+            let mut cluster = stable_cluster(scenario).await?;
             let (leader, follower) = (cluster.wait_active().await?, cluster.standby().await?);
             let (data, copy) = (
                 cluster.node(follower)?.data.clone(),
@@ -80,7 +80,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
 #[test]
 fn removing_a_member_that_the_quorum_needs_is_rejected() {
     run("operator_errors::removing_a_member", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let leader = cluster.wait_active().await?;
         let [dead, healthy] = others(leader);
         let (dead_member, healthy_member) =

@@ -11,7 +11,7 @@ use tenure_tests::server_cluster::{
     Outcome, ServerCluster, TestCa, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
 
-use crate::{ensure, run, run_with_input, text, three_nodes};
+use crate::{ensure, run, run_with_input, stable_cluster, text};
 
 /// Runs the CLI against one node, with its own home directory.
 pub struct Shell {
@@ -71,7 +71,7 @@ impl Shell {
 #[test]
 fn the_generic_commands_reach_sys_and_auth() {
     run("paths::sys_and_auth", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         // Include the standbys.
         for index in 0..3 {
             let shell = Shell::new(&cluster, index, scenario.dir())?;

@@ -6,7 +6,7 @@ use tenure_client::proto::{CreateTokenRequest, LeaseEventKind, WatchRequest};
 
 use crate::http_client::Http;
 use crate::streams::{events, grant_lease, open_watch};
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, stable_cluster, text, token_request};
 
 const READER: &str = r#"
 path "sys/leases/payload/db/*" { capabilities = ["read"] }
@@ -17,7 +17,7 @@ path "sys/leases/watch/db" { capabilities = ["read"] }
 #[test]
 fn authorized_reader_receives_lease_payloads() {
     run("payloads::authorized_reader_receives", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("reader", READER).await.map_err(text)?;
         let (owner, _) = create_token(&root, token_request("giver")).await?;

@@ -6,7 +6,7 @@ use tenure_client::{CapabilitiesOf, Client, Code, Secret};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
 use crate::http_rows::Rows;
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, stable_cluster, text, three_nodes, token_request};
 
 const READER: &str = r#"
 # Comments are fine.
@@ -42,7 +42,7 @@ fn policy_change_applies_immediately_on_every_node() {
     run(
         "policies::policy_change_applies_immediately",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let (token, _) = token_with_policy(&cluster, "reader").await?;
             for round in 0..6 {
                 let writer = cluster.root_at(round % 3)?;
@@ -111,7 +111,7 @@ fn default_policy_allows_only_self_management() {
 #[test]
 fn sudo_allows_any_child_policy_except_root() {
     run("policies::sudo_allows_any_child_policy", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = token_with_policy(&cluster, "maker").await?;
         let client = cluster.node(1)?.client_with_token(&token);
@@ -151,7 +151,7 @@ fn sudo_allows_any_child_policy_except_root() {
 #[test]
 fn parameters_of_a_typed_call_are_checked() {
     run("policies::parameters", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let rule = r#"path "auth/token/create" {
             capabilities = ["update"]
             allowed_parameters = { "policies" = [], "display_name" = ["ci-*"] }
@@ -193,7 +193,7 @@ fn parameter_rules_see_the_original_request_on_every_node() {
     run(
         "policies::parameter_rules_see_the_original",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let (token, _) = token_with_policy(&cluster, "rule").await?;
             let mut rows = Rows::connect(&cluster, token.expose()).await?;
@@ -290,7 +290,7 @@ fn invalid_policies_are_rejected() {
     run(
         "policies::invalid_policies_are_rejected",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.root_at(1)?;
             root.write_policy("good", READER).await.map_err(text)?;
             let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));

@@ -14,7 +14,9 @@ use tonic_types::StatusExt;
 
 use crate::http_client::Http;
 use crate::http_rows::Rows;
-use crate::{ALL, create_token, ensure, raw, run, seconds, text, three_nodes, token_request};
+use crate::{
+    ALL, create_token, ensure, raw, run, seconds, stable_cluster, text, three_nodes, token_request,
+};
 
 const LOOKUP: &str = "sys/policies/acl/default";
 /// A second local address.
@@ -51,7 +53,7 @@ fn a_rate_limit_is_by_node_and_address() {
     run(
         "quotas::a_rate_limit_is_by_node_and_address",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.root();
             for (round, rate) in [3_u32, 5].into_iter().enumerate() {
                 let writer = cluster.root_at(round)?;
@@ -208,7 +210,7 @@ fn a_lease_count_is_exact_over_all_nodes() {
     run(
         "quotas::a_lease_count_is_exact_over_all_nodes",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let (owner, _) = create_token(&root, token_request("owner")).await?;
             let client = |index: usize| {
@@ -320,7 +322,7 @@ fn a_change_of_leader_loses_no_count() {
 #[test]
 fn leases_are_counted_by_owner_path_and_role() {
     run("quotas::leases_are_counted_by_owner", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (many, accessor) = create_token(&root, token_request("many")).await?;
         let (few, _) = create_token(&root, token_request("few")).await?;

@@ -13,7 +13,7 @@ use tenure_tests::server_cluster::{
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, stable_cluster, text, three_nodes, token_request};
 
 const CLIENTS: usize = 16;
 const RENEWERS: usize = 256;
@@ -28,7 +28,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 #[test]
 fn uses_are_counted_over_all_nodes() {
     run("races::uses_are_counted_over_all_nodes", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         for uses in [1, 7, 40].repeat(scale()) {
             let request = CreateTokenRequest {
                 num_uses: Some(uses),
@@ -237,7 +237,7 @@ fn renewals_of_one_token_all_succeed() {
 #[test]
 fn no_child_survives_its_parent() {
     run("races::no_child_survives_its_parent", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let mut created = 0;
         for round in 0..12 * scale() {
             let (parent, _) = create_token(&cluster.client()?, token_request("parent")).await?;

@@ -12,7 +12,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
 
 const CLIENTS: usize = 12;
 /// Requests that every client sends, in the same order.
@@ -24,7 +24,7 @@ const REQUESTS: usize = 40;
 #[test]
 fn concurrent_duplicates_are_applied_once() {
     run("requests::concurrent_duplicates_are", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         for round in 0..3 * scale() {
             let clients = (0..CLIENTS).map(|number| cluster.root_at(number % 3));
             let storm = Storm::start(clients.collect::<Outcome<_>>()?, round);
@@ -172,7 +172,7 @@ async fn count_tokens(client: &Client) -> Outcome<usize> {
 #[test]
 fn saved_response_is_authorized_by_current_policies() {
     run("requests::saved_response_is_authorized", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = create_token(&root, token_request("caller")).await?;
         let client = cluster.node(1)?.client_with_token(&token);

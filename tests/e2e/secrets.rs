@@ -5,7 +5,7 @@ use tenure_client::proto::{CreateTokenRequest, MountRequest, WriteRequest, Write
 use tenure_client::{Client, Error};
 use tenure_tests::server_cluster::Outcome;
 
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, stable_cluster, text, three_nodes, token_request};
 
 async fn mount(client: &Client, path: &str, kind: &str) -> Outcome<()> {
     let request = MountRequest {
@@ -43,7 +43,7 @@ fn ensure_reason<T>(result: Result<T, Error>, reason: &str) -> Outcome<()> {
 #[test]
 fn secrets_through_every_node() {
     run("secrets::secrets_through_every_node", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         for through in 0..3 {
             let root = cluster.root_at(through)?;
             let next = cluster.root_at((through + 1) % 3)?;
@@ -87,7 +87,7 @@ fn secrets_through_every_node() {
 #[test]
 fn cubbyhole_is_private_and_deleted_with_its_token() {
     run("secrets::cubbyhole_is_private_and", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.root_at(0)?;
         let (token, accessor) = create_token(&root, token_request("owner")).await?;
         let (other, _) = create_token(&root, token_request("other")).await?;
@@ -224,7 +224,7 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
 #[test]
 fn invalid_input_is_rejected() {
     run("secrets::invalid_input_is_rejected", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.root_at(1)?;
         mount(&root, "kv", "kv").await?;
         let deep = format!(r#"{{"k":{}"#, "[".repeat(100_000));

@@ -20,7 +20,7 @@ use tenure_tests::server_cluster::{
 };
 
 use crate::auto_unseal::{init_auto_unsealed, with_key_file};
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, stable_cluster, text, token_request};
 
 /// Number of clients that continuously submit invalid shares.
 const FLOOD_CLIENTS: usize = 8;
@@ -142,7 +142,7 @@ fn duplicate_name_does_not_evict_a_live_member() {
     run(
         "strangers::duplicate_name_does_not_evict",
         async |scenario| {
-            let mut cluster = three_nodes(scenario).await?;
+            let mut cluster = stable_cluster(scenario).await?;
             let victim = cluster.standby().await?;
             let name = cluster.node(victim)?.name.clone();
             let before = cluster.member(victim).await?;

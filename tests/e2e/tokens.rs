@@ -9,7 +9,10 @@ use tenure_client::{Client, Code, Error, Secret};
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 use crate::http_client::Http;
-use crate::{ALL, create_token, ensure, run, seconds, start, text, three_nodes, token_request};
+use crate::{
+    ALL, create_token, ensure, run, seconds, stable_cluster, start, text, three_nodes,
+    token_request,
+};
 
 fn batch(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
@@ -157,7 +160,7 @@ fn forged_batch_token_is_rejected() {
 #[test]
 fn cidr_bound_token_works_only_from_its_network() {
     run("tokens::cidr_bound_token_works_only", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let (inside, outside) = ([127, 0, 0, 77], [127, 0, 0, 1]);
         for kind in [TokenType::Service, TokenType::Batch] {
             let bound = CreateTokenRequest {
@@ -242,7 +245,7 @@ fn a_source_path_is_revoked_in_one_commit() {
 #[test]
 fn roles_lists_and_tuning_are_the_same_on_every_node() {
     run("tokens::roles_lists_and_tuning", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let at = |index: usize| -> Outcome<Client> { cluster.root_at(index % 3) };
         let names = |names: &[&str]| {
             let values = names.iter().map(|name| (*name).to_owned()).collect();

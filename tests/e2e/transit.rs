@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_u
 use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, others, recipes, run, start, text, three_nodes};
+use crate::{ensure, others, recipes, run, stable_cluster, start, text, three_nodes};
 
 /// `hello` in base64.
 const HELLO: &str = "aGVsbG8=";
@@ -200,7 +200,7 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
 #[test]
 fn many_concurrent_signatures_succeed() {
     run("transit::many_concurrent_signatures", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
         for (path, body, status) in [

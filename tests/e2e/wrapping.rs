@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use tonic::metadata::MetadataMap;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, raw, recipes, run, text, three_nodes};
+use crate::{ensure, raw, recipes, run, stable_cluster, text, three_nodes};
 
 /// Sends a request as root and asks for a wrapped response.
 async fn wrapped(
@@ -190,7 +190,7 @@ const RECIPE: &str = include_str!("../../docs/cubbyhole-authentication.md");
 fn cubbyhole_authentication_guide_works() {
     let name = "wrapping::cubbyhole_authentication_guide_works";
     run(name, async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let variables = recipes::follow(&cluster, RECIPE).await?;
         let actual = variables.get("path").map(String::as_str);
         ensure(actual == Some("auth/token/create/app"), || {

@@ -10,7 +10,7 @@ use super::{Agent, wait_for_new_content};
 use crate::github::{self, FakeGitHub};
 use crate::http_client::Http;
 use crate::kubernetes::{FakeKubernetes, pod_token};
-use crate::{ensure, run, text, three_nodes};
+use crate::{ensure, run, stable_cluster, text, three_nodes};
 
 /// Creates an AppRole role, and writes its role ID and a secret ID to files.
 pub(super) async fn setup_approle(
@@ -117,7 +117,7 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
 #[test]
 fn token_file_is_polled_with_backoff_until_it_changes() {
     run("agent::auth::token_file_is_polled_with", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         let (file, sink) = (scenario.dir().join("own"), scenario.dir().join("token"));
         let mut write_token = async |ttl: &str| {
@@ -179,7 +179,7 @@ async fn login_path(
 #[test]
 fn an_agent_logs_in_by_each_method() {
     run("agent::auth::each_method", async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let dir = scenario.dir();
         let api = FakeKubernetes::start(&cluster, scenario).await?;
         let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;

@@ -45,7 +45,7 @@ fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usi
 fn every_call_is_recorded_once_where_it_executes() {
     let name = "audit::records::every_call_is_recorded_once_where_it_executes";
     run(name, async |scenario| {
-        let mut cluster = start(scenario, with_file(3)?).await?;
+        let mut cluster = start(scenario, with_file(3)?.with_stable_leader()).await?;
         let standby = cluster.standby().await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root_at(standby)?;

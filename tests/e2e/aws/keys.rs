@@ -1,7 +1,7 @@
 //! The lifecycle of dynamic AWS credentials: creation through any node, renewal and revocation.
 
 use super::*;
-use crate::{paths::Shell, recipes, run, text};
+use crate::{paths::Shell, recipes, run, stable_cluster, text};
 
 /// Fails if a user's attached resources are not removed first, because AWS then refuses to delete
 /// it.
@@ -193,7 +193,7 @@ const RECIPE: &str = include_str!("../../../docs/aws.md");
 fn aws_guide_works() {
     run("aws::keys::aws_guide_works", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         // The guide rotates the first user's key, so logins need a second user.
         let output = moto.run(
             &moto.admin,

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::{recipes, run};
+use crate::{recipes, run, stable_cluster};
 
 /// Fails if removing a lease does not queue its credential for revocation.
 #[test]
@@ -242,7 +242,7 @@ fn database_guide_works() {
                 .nth(1)
                 .and_then(|rest| rest.split("```").next());
             database.sql(statements.ok_or("no statements for the database")?)?;
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let local_url = format!("{}/postgres?sslmode=disable", database.address);
             let page =
                 tenure_tests::redirect(RECIPE, &[("db.example.com:5432/postgres", &local_url)])?;

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use tokio::time::{Instant, timeout};
 
 use super::{CLOSE_TIMEOUT, grant_lease, open_watch, wait_for_close, watch};
-use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
 
 const WATCHER: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }"#;
@@ -78,7 +78,7 @@ fn streams_close_with_their_token() {
     run(
         "streams::closing::streams_close_with_their",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             root.write_policy("ends", WATCHER).await.map_err(text)?;
             let request = |ttl| CreateTokenRequest {

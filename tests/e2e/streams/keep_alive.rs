@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, in_parallel};
 use tokio::time::Instant;
 
 use super::grant_lease;
-use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
 
 const LEASES: usize = 2_000;
 /// The TTL that each renewal grants. Leases start with twice this, and would expire during the test
@@ -108,7 +108,7 @@ fn errors_are_reported_per_lease() {
     run(
         "streams::keep_alive::errors_are_reported_per_lease",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let (owner, _) = create_token(&root, token_request("owner")).await?;
             let own = cluster.node(1)?.client_with_token(&owner);

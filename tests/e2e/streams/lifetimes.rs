@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::grant_lease;
-use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
 
 /// Number of tokens, each with one lease.
 const TOKEN_COUNT: usize = 10_000;
@@ -71,7 +71,7 @@ async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> Outcome
 fn revocation_through_any_node_is_reported() {
     let name = "streams::lifetimes::revocation_through_any_node_is_reported";
     run(name, async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let (_login, sessions) = watch::channel(None);
         let (_client, clients) = watch::channel(root.clone());

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{grant_lease, open_watch, summaries};
 use crate::secrecy::{Canaries, ensure_not_leaked};
-use crate::{audit, create_token, ensure, run, start, text, three_nodes, token_request};
+use crate::{audit, create_token, ensure, run, stable_cluster, start, text, token_request};
 
 /// A revocation is reported within this time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ fn reports_invalid(position: u32) -> impl Fn(&WatchResponse) -> bool {
 fn revocations_of_named_tokens_are_reported() {
     let name = "streams::named::revocations_of_named_tokens_are_reported";
     run(name, async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("granter", GRANTER).await.map_err(text)?;
         for index in 0..3 {
@@ -196,7 +196,7 @@ fn acting_for(token: &Secret, leases: &[&String]) -> TokenRenewal {
 fn keep_alive_acts_for_named_tokens() {
     let name = "streams::named::keep_alive_acts_for_named_tokens";
     run(name, async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("granter", GRANTER).await.map_err(text)?;
         for index in 0..3 {
@@ -307,7 +307,7 @@ fn no_named_token_is_written_anywhere() {
     run(name, async |scenario| {
         let options = tenure_tests::server_cluster::ServerOptions {
             log_level: "trace".to_owned(),
-            ..audit::with_file(3)?
+            ..audit::with_file(3)?.with_stable_leader()
         };
         let mut cluster = start(scenario, options).await?;
         let root = cluster.client()?;
@@ -372,7 +372,7 @@ fn a_watch_of_a_thousand_tokens_is_cheap() {
     const WATCHES: u64 = 10;
     let name = "streams::named::a_watch_of_a_thousand_tokens_is_cheap";
     run(name, async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let standby = cluster.standby().await?;
         let root = cluster.client()?;
         let tokens = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));

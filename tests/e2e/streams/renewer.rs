@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT, in_parallel, wait_unti
 use tokio::time::{sleep, timeout};
 
 use super::grant_lease;
-use crate::{create_token, ensure, run, seconds, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, seconds, stable_cluster, text, three_nodes, token_request};
 
 const LEASES: u64 = 200;
 /// Short enough that they would expire several times during the test.
@@ -115,7 +115,7 @@ fn renewer_reports_status_changes() {
     run(
         "streams::renewer::renewer_reports_status_changes",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let at_root = root.renewer().and_token(None);
             wait_for_event(&at_root, "a root token", |valid, event| {

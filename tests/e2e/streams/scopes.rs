@@ -7,7 +7,7 @@ use tenure_client::proto::WatchRequest;
 use tenure_client::proto::lease_event::Subject;
 
 use super::{events, grant_lease, open_watch, summaries, summarize, watch};
-use crate::{create_token, ensure, run, text, three_nodes, token_request};
+use crate::{create_token, ensure, run, stable_cluster, text, token_request};
 
 /// Allows a token to watch and manage its own leases.
 const OWN_LEASES_POLICY: &str = r#"path "sys/leases/watch/*" { capabilities = ["read"] }
@@ -23,7 +23,7 @@ fn watch_delivers_only_authorized_events() {
     run(
         "streams::scopes::watch_delivers_only_authorized",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             root.write_policy("watcher", OWN_LEASES_POLICY)
                 .await
@@ -98,7 +98,7 @@ fn delivered_event_is_readable_on_every_node() {
     run(
         "streams::scopes::delivered_event_is_readable",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             for index in 0..3 {
                 let prefix = format!("told/{index}");
                 let mut grant_watch =
@@ -140,7 +140,7 @@ fn tombstones_are_reported_once() {
     run(
         "streams::scopes::tombstones_are_reported_once",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             root.write_policy("watcher", OWN_LEASES_POLICY)
                 .await

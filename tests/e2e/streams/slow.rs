@@ -12,7 +12,7 @@ use tonic::{Request, Status};
 use tonic_types::StatusExt;
 
 use super::grant_lease;
-use crate::{ensure, raw, run, text, three_nodes};
+use crate::{ensure, raw, run, stable_cluster, text};
 
 const LEASES: usize = 200;
 /// Produces far more events than the buffers between the node and the client can hold.
@@ -53,7 +53,7 @@ fn slow_consumer_is_disconnected_and_can_resume() {
     run(
         "streams::slow::slow_consumer_is_disconnected",
         async |scenario| {
-            let cluster = three_nodes(scenario).await?;
+            let cluster = stable_cluster(scenario).await?;
             let root = cluster.client()?;
             let mut ids = Vec::new();
             for number in 0..LEASES {

@@ -55,6 +55,13 @@ impl ServerOptions {
             hosts: Vec::new(),
         })
     }
+
+    /// Raises the election timeout, so that a stall of a few seconds does not change the leader.
+    #[must_use]
+    pub fn with_stable_leader(mut self) -> Self {
+        self.storage += "  performance {\n    election_max_ms = 8000\n  }\n";
+        self
+    }
 }
 
 /// The keys that initialization returned.
