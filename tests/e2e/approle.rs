@@ -6,16 +6,16 @@ use serde_json::json;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 use tokio::task::JoinSet;
 
-use crate::{ensure, http_client::Http, paths::Shell, recipes, run, start, text, three_nodes};
+use crate::{ensure, guides, http_client::Http, paths::Shell, run, start, text, three_nodes};
 
-const RECIPE: &str = include_str!("../../docs/approle.md");
+const GUIDE: &str = include_str!("../../docs/approle.md");
 const USES: usize = 60;
 
 #[test]
 fn approle_guide_works() {
     run("approle::approle_guide_works", async |scenario| {
         let cluster = crate::single_node(scenario).await?;
-        let variables = recipes::follow(&cluster, RECIPE).await?;
+        let variables = guides::send_requests(&cluster, GUIDE).await?;
         let host = variables.get("host").map(String::as_str);
         ensure(host == Some("shop-7"), || format!("{host:?}"))
     });

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
 use crate::https_stub::{HttpsStub, header};
-use crate::{ALL, ensure, recipes, run, secrecy, stable_cluster, start};
+use crate::{ALL, ensure, guides, run, secrecy, stable_cluster, start};
 
 const LOGIN: &str = "auth/github/login";
 const CONFIG: &str = "auth/github/config";
@@ -291,7 +291,7 @@ fn all_github_tokens_are_revoked_at_once() {
     });
 }
 
-const RECIPE: &str = include_str!("../../docs/github.md");
+const GUIDE: &str = include_str!("../../docs/github.md");
 
 #[test]
 fn github_guide_works() {
@@ -302,9 +302,9 @@ fn github_guide_works() {
         let (at, ca) = (json!(github.url()), json!(cluster.authority.pem()));
         let config = r#"{"organization": "acme""#;
         let local = format!(r#"{config}, "base_url": {at}, "ca_cert": {ca}"#);
-        let page = tenure_tests::redirect(RECIPE, &[(config, &local)])?;
+        let page = tenure_tests::redirect(GUIDE, &[(config, &local)])?;
         let variables =
-            recipes::follow_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;
+            guides::send_requests_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;
         let password = variables.get("password").map(String::as_str);
         ensure(password == Some("s3cr3t"), || format!("{password:?}"))
     });

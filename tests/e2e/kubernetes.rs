@@ -13,7 +13,7 @@ use crate::http_client::Http;
 use crate::https_stub::{HttpsStub, header};
 use crate::partition::report_skipped;
 use crate::paths::Shell;
-use crate::{ensure, recipes, run, start, text, three_nodes};
+use crate::{ensure, guides, run, start, text, three_nodes};
 
 const LOGIN: &str = "auth/kubernetes/login";
 const CONFIG: &str = "auth/kubernetes/config";
@@ -164,7 +164,7 @@ fn nodes_in_pods_need_no_credentials() {
     });
 }
 
-const RECIPE: &str = include_str!("../../docs/kubernetes.md");
+const GUIDE: &str = include_str!("../../docs/kubernetes.md");
 
 #[test]
 fn kubernetes_guide_works() {
@@ -182,8 +182,8 @@ fn kubernetes_guide_works() {
             ("token of the pod", orders.as_str()),
             ("token of another pod", &other),
         ];
-        let page = tenure_tests::redirect(RECIPE, &[(config, &own)])?;
-        let variables = recipes::follow_with(&cluster, &page, &variables).await?;
+        let page = tenure_tests::redirect(GUIDE, &[(config, &own)])?;
+        let variables = guides::send_requests_with(&cluster, &page, &variables).await?;
         let password = variables.get("password").map(String::as_str);
         ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;
 
@@ -191,9 +191,7 @@ fn kubernetes_guide_works() {
         let mut pod = Shell::new(&cluster, 0, scenario.dir())?;
         pod.token.clear();
         let args = ["login", "-method=kubernetes", "role=shop"];
-        ensure(RECIPE.contains(&args.join(" ")), || {
-            "no such command".into()
-        })?;
+        ensure(GUIDE.contains(&args.join(" ")), || "no such command".into())?;
         let login = [&args[..], &["jwt=-", "-token-only"]].concat();
         let token = pod.run_ok_with_input(&login, &orders)?;
         ensure(token.starts_with("hvs."), || token)

@@ -3,15 +3,15 @@
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::{ensure, http_client::Http, recipes, run, text, three_nodes};
+use crate::{ensure, guides, http_client::Http, run, text, three_nodes};
 
-const RECIPE: &str = include_str!("../../docs/totp.md");
+const GUIDE: &str = include_str!("../../docs/totp.md");
 
 #[test]
 fn totp_guide_works() {
     run("totp::totp_guide_works", async |scenario| {
         let cluster = crate::single_node(scenario).await?;
-        let variables = recipes::follow(&cluster, RECIPE).await?;
+        let variables = guides::send_requests(&cluster, GUIDE).await?;
         let account = variables.get("account").map(String::as_str);
         ensure(account == Some("ann@example.com"), || {
             format!("{account:?}")

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, wait_u
 use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::{ensure, others, recipes, run, stable_cluster, start, text, three_nodes};
+use crate::{ensure, guides, others, run, stable_cluster, start, text, three_nodes};
 
 /// `hello` in base64.
 const HELLO: &str = "aGVsbG8=";
@@ -229,13 +229,13 @@ fn many_concurrent_signatures_succeed() {
     });
 }
 
-const RECIPE: &str = include_str!("../../docs/transit.md");
+const GUIDE: &str = include_str!("../../docs/transit.md");
 
 #[test]
 fn transit_guide_works() {
     run("transit::transit_guide_works", async |scenario| {
         let cluster = crate::single_node(scenario).await?;
-        let variables = recipes::follow(&cluster, RECIPE).await?;
+        let variables = guides::send_requests(&cluster, GUIDE).await?;
         let plaintext = variables.get("plaintext").map(String::as_str);
         ensure(plaintext == Some("NDExMSAxMTExIDExMTEgMTExMQ=="), || {
             format!("{plaintext:?}")

@@ -1,7 +1,7 @@
 //! The lifecycle of dynamic AWS credentials: creation through any node, renewal and revocation.
 
 use super::*;
-use crate::{paths::Shell, recipes, run, stable_cluster, text};
+use crate::{guides, paths::Shell, run, stable_cluster, text};
 
 /// Fails if a user's attached resources are not removed first, because AWS then refuses to delete
 /// it.
@@ -187,7 +187,7 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
     });
 }
 
-const RECIPE: &str = include_str!("../../../docs/aws.md");
+const GUIDE: &str = include_str!("../../../docs/aws.md");
 
 #[test]
 fn aws_guide_works() {
@@ -217,7 +217,7 @@ print(key['AccessKeyId'], key['SecretAccessKey'])",
         let signed = login::signed(&logins, "")?;
         let endpoints = engine_settings.replace(", \"region\": \"eu-west-1\"", "");
         let page = tenure_tests::redirect(
-            RECIPE,
+            GUIDE,
             &[
                 ("AKIAIOSFODNN7EXAMPLE", &moto.admin.id),
                 (
@@ -239,7 +239,7 @@ print(key['AccessKeyId'], key['SecretAccessKey'])",
                 ("{{headers}}", &signed),
             ],
         )?;
-        let variables = recipes::follow(&cluster, &page).await?;
+        let variables = guides::send_requests(&cluster, &page).await?;
         ensure(
             variables.contains_key("access_key") && variables.contains_key("service"),
             || format!("{:?}", variables.keys()),

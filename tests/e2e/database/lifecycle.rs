@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::{recipes, run, stable_cluster};
+use crate::{guides, run, stable_cluster};
 
 /// Fails if removing a lease does not queue its credential for revocation.
 #[test]
@@ -229,7 +229,7 @@ fn database_outage_does_not_block_other_databases() {
     );
 }
 
-const RECIPE: &str = include_str!("../../../docs/database.md");
+const GUIDE: &str = include_str!("../../../docs/database.md");
 
 #[test]
 fn database_guide_works() {
@@ -237,7 +237,7 @@ fn database_guide_works() {
         "database::lifecycle::database_guide_works",
         async |scenario| {
             let database = Postgres::start(&scenario.logs())?;
-            let statements = RECIPE
+            let statements = GUIDE
                 .split("```sql\n")
                 .nth(1)
                 .and_then(|rest| rest.split("```").next());
@@ -245,8 +245,8 @@ fn database_guide_works() {
             let cluster = stable_cluster(scenario).await?;
             let local_url = format!("{}/postgres?sslmode=disable", database.address);
             let page =
-                tenure_tests::redirect(RECIPE, &[("db.example.com:5432/postgres", &local_url)])?;
-            let variables = recipes::follow(&cluster, &page).await?;
+                tenure_tests::redirect(GUIDE, &[("db.example.com:5432/postgres", &local_url)])?;
+            let variables = guides::send_requests(&cluster, &page).await?;
             let name = variables.get("username").ok_or("no user")?;
             ensure(name.starts_with("v-token-orders-"), || name.clone())?;
             wait_for_no_users(&database).await

@@ -19,9 +19,9 @@ const TOKEN_COUNT: usize = 10_000;
 /// Their TTL, which is shorter than the time the test waits after creating them.
 const TTL: i64 = 120;
 
-fn lease_terms(asked_at: std::time::Instant, ttl: i64) -> LeaseTerms {
+fn lease_terms(requested_at: std::time::Instant, ttl: i64) -> LeaseTerms {
     LeaseTerms {
-        asked_at,
+        asked_at: requested_at,
         life: Some(Duration::from_secs(ttl.unsigned_abs())),
         renewable: true,
     }
@@ -34,17 +34,17 @@ async fn register_one(
     name: &str,
     ttl: i64,
 ) -> Outcome<(Secret, String, String)> {
-    let asked_at = std::time::Instant::now();
+    let requested_at = std::time::Instant::now();
     let request = CreateTokenRequest {
         ttl: seconds(ttl),
         ..token_request("kept")
     };
     let (token, accessor) = create_token(root, request).await?;
-    (lifetimes.track_token(&token, &accessor, lease_terms(asked_at, ttl))).map_err(text)?;
-    let own = root.with_token(token.clone()).map_err(text)?;
-    let asked_at = std::time::Instant::now();
-    let lease = grant_lease(&own, name, ttl).await?;
-    (lifetimes.track_lease(&accessor, &lease, lease_terms(asked_at, ttl))).map_err(text)?;
+    (lifetimes.track_token(&token, &accessor, lease_terms(requested_at, ttl))).map_err(text)?;
+    let owner = root.with_token(token.clone()).map_err(text)?;
+    let requested_at = std::time::Instant::now();
+    let lease = grant_lease(&owner, name, ttl).await?;
+    (lifetimes.track_lease(&accessor, &lease, lease_terms(requested_at, ttl))).map_err(text)?;
     Ok((token, accessor, lease))
 }
 
@@ -84,13 +84,13 @@ fn revocation_through_any_node_is_reported() {
         let first_renewal = Duration::from_millis(3_900);
         // Revoke in reverse order, so that the token that opened the streams goes last.
         for (index, (token, accessor, lease)) in registered.iter().enumerate().take(5).rev() {
-            let through = cluster.root_at(index % 3)?;
-            through.revoke_lease(lease).await.map_err(text)?;
+            let revoker = cluster.root_at(index % 3)?;
+            revoker.revoke_lease(lease).await.map_err(text)?;
             let took = wait_until_gone(&lifetimes, &Renewable::Lease(lease.clone())).await?;
             ensure(took < first_renewal, || {
                 format!("lease {index}: reported after {took:?}")
             })?;
-            through.revoke_token(token).await.map_err(text)?;
+            revoker.revoke_token(token).await.map_err(text)?;
             let took =
                 wait_until_gone(&lifetimes, &Renewable::NamedToken(accessor.clone())).await?;
             ensure(took < first_renewal, || {
@@ -99,8 +99,8 @@ fn revocation_through_any_node_is_reported() {
         }
         let (token, _, lease) = &registered[5];
         tokio::time::sleep(Duration::from_secs(15)).await;
-        let own = root.with_token(token.clone()).map_err(text)?;
-        own.lookup_lease(lease).await.map(drop).map_err(text)
+        let owner = root.with_token(token.clone()).map_err(text)?;
+        owner.lookup_lease(lease).await.map(drop).map_err(text)
     });
 }
 
@@ -142,7 +142,7 @@ fn ten_thousand_tokens_survive_failover() {
         let active = cluster.wait_active().await?;
         cluster.node_mut(active)?.kill();
         scenario.log("the active node is killed");
-        let all_there = Instant::now();
+        let killed_at = Instant::now();
         let count = async || root.count_leases("many").await.map_err(text);
         wait_until(
             "all have outlived their TTL",
@@ -151,7 +151,7 @@ fn ten_thousand_tokens_survive_failover() {
                 ensure(!reader.is_finished(), || {
                     "a token or lease expired or was revoked".into()
                 })?;
-                let lived = all_there.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
+                let lived = killed_at.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
                 ensure(lived, || "not yet".into())
             },
         )

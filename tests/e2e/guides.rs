@@ -12,12 +12,15 @@ use crate::http_client::Http;
 ///
 /// A line `# name = path.in.response` saves a value, which later requests use as `{{name}}`. A line
 /// `# refused: 403` expects that status.
-pub async fn follow(cluster: &ServerCluster, page: &str) -> Outcome<BTreeMap<String, String>> {
-    follow_with(cluster, page, &[]).await
+pub async fn send_requests(
+    cluster: &ServerCluster,
+    page: &str,
+) -> Outcome<BTreeMap<String, String>> {
+    send_requests_with(cluster, page, &[]).await
 }
 
-/// Like [`follow`], with some variables predefined.
-pub async fn follow_with(
+/// Like [`send_requests`], with some variables predefined.
+pub async fn send_requests_with(
     cluster: &ServerCluster,
     page: &str,
     predefined: &[(&str, &str)],
