@@ -20,8 +20,8 @@ from chart import NAMESPACE, ROOT, VARIANTS, Resource, Resources, secret_text, v
 TENURE = os.environ["TENURE_TEST_BINARY"]
 FIELDS = {"metadata.name": "tenure-0", "metadata.namespace": NAMESPACE, "status.podIP": "127.0.0.1"}
 SECRET_VALUE = "ab" * 32
-# The configuration loader warns about these on purpose.
-EXPECTED_WARNINGS = re.compile("prometheus_address|tls_disable|TLS is disabled|KUBERNETES_SERVICE")
+# The server warns about plaintext listeners, and about running outside Kubernetes.
+EXPECTED_WARNINGS = re.compile("prometheus_address|tls_disable|KUBERNETES_SERVICE")
 
 
 class Pod:
