@@ -1,0 +1,156 @@
+# Prometheus alert rules for Tenure. A cluster is the set of targets that share the labels `job` and,
+# on Kubernetes, `namespace`. The `runbook` annotation names a section of Tenure's documentation.
+groups:
+  - name: tenure-availability
+    rules:
+      # A job counts as a Tenure cluster for a day after it last exported a Tenure metric.
+      - alert: TenureClusterDown
+        expr: |
+          count by (namespace, job) (last_over_time(tenure_active[1d]))
+          unless count by (namespace, job) (tenure_active)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} responds to scrapes."
+          runbook: docs/operations/runbooks.md#tenureclusterdown
+      - alert: TenureNoActiveNode
+        expr: max by (namespace, job) (tenure_active) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no active node, so it serves no requests."
+          runbook: docs/operations/runbooks.md#tenurenoactivenode
+      - alert: TenureNoQuorum
+        expr: tenure_problem{kind="no_quorum"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a leader with a quorum."
+          runbook: docs/operations/runbooks.md#tenurenoquorum
+      - alert: TenureNodeDown
+        expr: up == 0 and on (namespace, job) last_over_time(tenure_active[1d])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond to scrapes."
+          runbook: docs/operations/runbooks.md#tenurenodedown
+      - alert: TenureNodeSealed
+        expr: tenure_unsealed == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is sealed or not initialized."
+          runbook: docs/operations/runbooks.md#tenurenodesealed
+      - alert: TenureDeadVoter
+        expr: max by (namespace, job) (tenure_problem{kind="dead_voter"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A voter of {{ $labels.job }} does not respond to its peers."
+          runbook: docs/operations/runbooks.md#tenuredeadvoter
+      # A rolling restart takes up to one election per node.
+      - alert: TenureFrequentElections
+        expr: |
+          max by (namespace, job) (tenure_raft_term)
+          - max by (namespace, job) (tenure_raft_term offset 15m > 0) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} held more than five elections in 15 minutes."
+          runbook: docs/operations/runbooks.md#tenurefrequentelections
+      - alert: TenureHighErrorRate
+        expr: |
+          sum by (namespace, job) (rate(tenure_requests_total{method!~".*[Hh]ealth.*",
+            code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|DATA_LOSS|UNKNOWN"}[5m]))
+          / sum by (namespace, job) (rate(tenure_requests_total{method!~".*[Hh]ealth.*"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5% of the requests to {{ $labels.job }} fail with a server error."
+          runbook: docs/operations/runbooks.md#tenurehigherrorrate
+      - alert: TenureLoadShedding
+        expr: sum by (namespace, job, instance) (rate(tenure_requests_shed_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps rejecting requests at a resource limit."
+          runbook: docs/operations/runbooks.md#tenureloadshedding
+
+  - name: tenure-problems
+    rules:
+      - alert: TenureAuditBlocked
+        expr: tenure_problem{kind="audit_blocked"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No audit device works on {{ $labels.instance }}, so it rejects requests."
+          runbook: docs/operations/runbooks.md#tenureauditblocked
+      - alert: TenureStorageReadError
+        expr: tenure_problem{kind="storage_read_error"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} failed to read its own data."
+          runbook: docs/operations/runbooks.md#tenurestoragereaderror
+      - alert: TenureDiskNearlyFull
+        expr: tenure_problem{kind="disk_nearly_full"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data disk of {{ $labels.instance }} is nearly full."
+          runbook: docs/operations/runbooks.md#tenuredisknearlyfull
+      - alert: TenureSealProviderFailing
+        expr: |
+          max by (namespace, job, instance) (
+            tenure_problem{kind=~"seal_provider_failing|seal_check_failed"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The seal provider fails for {{ $labels.instance }}, which may stay sealed after a restart."
+          runbook: docs/operations/runbooks.md#tenuresealproviderfailing
+      - alert: TenureCertificateExpiring
+        expr: tenure_problem{kind="certificate_expiring"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A TLS certificate of {{ $labels.instance }} is near its expiry."
+          runbook: docs/operations/runbooks.md#tenurecertificateexpiring
+      - alert: TenureCertificateExpired
+        expr: tenure_tls_certificate_expiry_timestamp_seconds < time()
+        labels: {severity: critical}
+        annotations:
+          summary: "A TLS certificate of {{ $labels.instance }} has expired."
+          runbook: docs/operations/runbooks.md#tenurecertificateexpired
+      - alert: TenureRevocationBacklog
+        expr: max by (namespace, job) (tenure_problem{kind="revocation_backlog"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Revocations in {{ $labels.job }} are overdue, so revoked credentials may still work."
+          runbook: docs/operations/runbooks.md#tenurerevocationbacklog
+      - alert: TenureBackupOverdue
+        expr: max by (namespace, job) (tenure_problem{kind="backup_overdue"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A scheduled snapshot of {{ $labels.job }} is overdue."
+          runbook: docs/operations/runbooks.md#tenurebackupoverdue
+      - alert: TenureLeaseQuotaNearlyFull
+        expr: |
+          max by (namespace, job, name) (
+            tenure_quota_lease_count_used / tenure_quota_lease_count_max) >= 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lease count quota {{ $labels.name }} of {{ $labels.job }} is at least 90% full."
+          runbook: docs/operations/runbooks.md#tenureleasequotanearlyfull
+      # Every problem that has no alert of its own.
+      - alert: TenureProblem
+        expr: |
+          tenure_problem{
+            kind!~"audit_blocked|backup_overdue|certificate_expiring|dead_voter|disk_nearly_full",
+            kind!~"no_quorum|revocation_backlog|seal_check_failed|seal_provider_failing|storage_read_error"
+          } == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports the problem {{ $labels.kind }}."
+          runbook: docs/operations/runbooks.md#tenureproblem
