@@ -41,7 +41,7 @@ pub use self::{
 use crate::{
     api::{ForwardReceiver, Services, http},
     audit::Audit,
-    backup::SnapshotSaver,
+    backup::{Scheduler, SnapshotSaver},
     config::{Config, TemporaryData},
     effects::{
         credentials::{self, CredentialManager},
@@ -252,6 +252,9 @@ async fn run_logged(
                 metrics: pipeline.instance.metrics.expiration.clone(),
                 problems: Arc::clone(&problems),
             };
+            let schedules = config.snapshot_schedules.clone();
+            let snapshots =
+                Scheduler::new(node.clone(), schedules, &metrics, Arc::clone(&problems));
             let state = state.clone();
             move |deactivated| {
                 // Rekey and generate-root attempts are discarded when this node stops being active.
@@ -266,6 +269,7 @@ async fn run_logged(
                 orphans::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
                 passwords::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
                 periodic::start(state.clone(), Arc::clone(&credentials), deactivated.clone());
+                snapshots.start(deactivated.clone());
                 expiration::start(expiration.clone(), deactivated);
             }
         },

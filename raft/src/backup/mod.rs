@@ -13,9 +13,7 @@ pub(crate) mod staging;
 mod tests;
 
 pub(crate) use self::format::is_backed_up;
-#[cfg(test)]
-pub(crate) use self::save::save_with_idle_timeout;
 pub use self::{
     format::{BackupFrame, Decoder, FormatError, Summary},
-    save::{SaveError, save},
+    save::{SaveError, save, save_with_idle_timeout},
 };

@@ -45,7 +45,7 @@ pub fn save<T: Send + 'static>(
 }
 
 /// Like [`save`], with a custom idle timeout for the receiver.
-pub(crate) fn save_with_idle_timeout<T: Send + 'static>(
+pub fn save_with_idle_timeout<T: Send + 'static>(
     idle: Duration,
     view: View,
     cluster_id: [u8; 16],

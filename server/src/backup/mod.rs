@@ -7,6 +7,7 @@ mod forward;
 mod keyring;
 mod restore;
 mod save;
+mod schedule;
 
 pub use tenure_raft::backup::{BackupFrame, Decoder, FormatError, Summary};
 
@@ -14,4 +15,5 @@ pub use self::{
     archive::{Unpacker, pack},
     restore::{SnapshotUpload, restore, restore_locally},
     save::{Frames, SnapshotSaver},
+    schedule::Scheduler,
 };

@@ -23,6 +23,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
         telemetry: TelemetryConfig { prometheus_address },
         audit: _,
         service_registration,
+        snapshot_schedules,
         warnings: _,
     } = new;
     let mut changed = ChangedKeys::default();
@@ -37,6 +38,8 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     changed.record("telemetry: prometheus_address", prometheus);
     let registration = old.service_registration != *service_registration;
     changed.record("service_registration", registration);
+    let schedules = old.snapshot_schedules != *snapshot_schedules;
+    changed.record("snapshot_auto", schedules);
     compare_storage(&mut changed, &old.storage, storage);
     let contains = |among: &[Listener], one: &Listener| {
         among

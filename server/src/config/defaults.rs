@@ -42,3 +42,15 @@ pub const RETRY_JOIN_MAX: usize = 64;
 pub const LISTENERS_MAX: usize = 16;
 /// Maximum length of the cluster name.
 pub const CLUSTER_NAME_CHARS_MAX: usize = 128;
+/// The default `file_prefix` of scheduled snapshots.
+pub const SNAPSHOT_FILE_PREFIX: &str = "tenure-snapshot";
+/// The default number of scheduled snapshots to keep. Matches Vault.
+pub const SNAPSHOT_RETAIN: u64 = 1;
+/// Maximum number of snapshots that a schedule keeps.
+pub const SNAPSHOT_RETAIN_MAX: u64 = 10_000;
+/// The longest interval of a snapshot schedule.
+pub const SNAPSHOT_INTERVAL_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+/// Maximum number of snapshot schedules. Each can pin a view and buffer an upload.
+pub const SNAPSHOT_SCHEDULES_MAX: usize = 8;
+/// Maximum length of a schedule's name, file prefix, bucket and region.
+pub const SNAPSHOT_NAME_BYTES_MAX: usize = 64;

@@ -13,6 +13,7 @@ mod read;
 mod registration;
 mod seal;
 mod settings;
+mod snapshots;
 mod storage;
 
 use std::net::SocketAddr;
@@ -34,6 +35,7 @@ pub use listener::{Listener, UnauthenticatedAccess};
 pub use registration::PodRegistration;
 pub use seal::{KeySource, SealStanza, StaticSeal, TransitSeal};
 pub use settings::{Config, TelemetryConfig};
+pub use snapshots::{S3Storage, SnapshotSchedule, SnapshotStorage};
 pub use storage::{RaftTiming, RetryJoin, StorageConfig, TemporaryData};
 
 impl Config {
@@ -50,7 +52,7 @@ impl Config {
     }
 
     /// Applies configuration files to a dev server's configuration. They can set TTLs, the cluster
-    /// name, logging, telemetry and audit devices.
+    /// name, logging, telemetry, audit devices and snapshot schedules.
     ///
     /// # Errors
     /// Fails if a file cannot be read, or sets something that dev mode controls.
@@ -111,6 +113,7 @@ impl Config {
             telemetry: TelemetryConfig::default(),
             audit: AuditConfig::default(),
             service_registration: None,
+            snapshot_schedules: Vec::new(),
             warnings: vec![
                 "dev mode: TLS is disabled, there is one key share, and all data is deleted \
                  on exit; do not use it in production"

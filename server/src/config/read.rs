@@ -13,8 +13,8 @@ use tenure_edge::config::{
 
 use super::storage::{self, StorageDraft};
 use super::{
-    AuditConfig, AuditDevice, Config, Listener, SealStanza, TelemetryConfig, audit, defaults, keys,
-    listener, registration, seal,
+    AuditConfig, AuditDevice, Config, Listener, SealStanza, SnapshotSchedule, TelemetryConfig,
+    audit, defaults, keys, listener, registration, seal, snapshots,
 };
 
 /// The settings read so far from files and the environment.
@@ -36,14 +36,15 @@ pub(super) struct Draft {
     pub api_audit_creation: Option<Configured<bool>>,
     pub audit_prefixing: Option<Configured<bool>>,
     pub registration: Option<registration::Draft>,
+    pub snapshot_schedules: Vec<SnapshotSchedule>,
     pub node_id_env: Option<Configured<NodeName>>,
     pub path_env: Option<Configured<PathBuf>>,
     pub warnings: Vec<String>,
 }
 
 impl Draft {
-    /// Merges a later file. Its values override earlier ones, and its listeners and audit devices
-    /// are appended.
+    /// Merges a later file. Its values override earlier ones, and its listeners, audit devices
+    /// and snapshot schedules are appended.
     pub fn merge(&mut self, later: Draft) {
         fn overwrite<T>(slot: &mut Option<T>, later: Option<T>) {
             if later.is_some() {
@@ -70,6 +71,7 @@ impl Draft {
         overwrite(&mut self.api_audit_creation, later.api_audit_creation);
         overwrite(&mut self.audit_prefixing, later.audit_prefixing);
         overwrite(&mut self.registration, later.registration);
+        self.snapshot_schedules.extend(later.snapshot_schedules);
     }
 
     /// Applies defaults and runs the checks that need the merged configuration.
@@ -139,6 +141,7 @@ impl Draft {
             },
             audit,
             service_registration,
+            snapshot_schedules: snapshots::check(self.snapshot_schedules)?,
             warnings: self.warnings,
             listeners,
         })
@@ -176,6 +179,7 @@ impl Draft {
             telemetry: TelemetryConfig {
                 prometheus_address: self.prometheus_address.map(|set| set.value),
             },
+            snapshot_schedules: snapshots::check(self.snapshot_schedules)?,
             warnings: [dev.warnings, self.warnings].concat(),
             ..dev
         })
@@ -362,6 +366,10 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
             return Err(section.error("type", problem));
         }
         draft.registration = registration::read(&kind, section, &mut draft.warnings)?;
+    }
+    for (name, section) in top.named("snapshot_auto")? {
+        let schedule = snapshots::read(name, section, &mut draft.warnings)?;
+        draft.snapshot_schedules.push(schedule);
     }
     draft.api_audit_creation = top.parse("unsafe_allow_api_audit_creation", as_bool)?;
     draft.audit_prefixing = top.parse("allow_audit_log_prefixing", as_bool)?;

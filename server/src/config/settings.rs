@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tenure_edge::config::{ApiUrl, HostPort, LogConfig};
 
-use super::{AuditConfig, Listener, PodRegistration, SealStanza, StorageConfig};
+use super::{AuditConfig, Listener, PodRegistration, SealStanza, SnapshotSchedule, StorageConfig};
 
 /// A node's validated configuration.
 #[derive(Clone, Debug)]
@@ -39,6 +39,8 @@ pub struct Config {
     pub audit: AuditConfig,
     /// The `service_registration "kubernetes"` stanza.
     pub service_registration: Option<PodRegistration>,
+    /// The `snapshot_auto` stanzas.
+    pub snapshot_schedules: Vec<SnapshotSchedule>,
     /// Warnings about ignored or unsafe settings, to log once telemetry is initialized.
     pub warnings: Vec<String>,
 }

@@ -1,6 +1,7 @@
 //! Table-driven tests of valid and invalid configurations.
 
 mod real_world;
+mod snapshots;
 
 use super::*;
 use std::fs;

@@ -68,6 +68,11 @@ impl AwsEndpoint {
         Self::with_default_host(url, &regional_host("kms", region), region)
     }
 
+    /// Returns the S3 endpoint for `region`.
+    pub fn s3(region: &str, url: &str) -> Self {
+        Self::with_default_host(url, &regional_host("s3", region), region)
+    }
+
     fn with_default_host(url: &str, host: &str, region: &str) -> Self {
         Self {
             url: match url {

@@ -7,8 +7,8 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes};
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt, Collected, Full, Limited};
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio::{
@@ -55,6 +55,21 @@ pub async fn exchange(
     body_max: usize,
     time_limit: Duration,
 ) -> Result<StatusAndBody, HttpError> {
+    let response = round_trip(target, request, body_max, time_limit).await?;
+    let status = response.status();
+    let mut body = response.into_body().aggregate();
+    let mut bytes = Zeroizing::new(vec![0; body.remaining()]);
+    body.copy_to_slice(&mut bytes);
+    Ok((status, bytes))
+}
+
+/// Like [`exchange`], but also returns the headers, and does not copy or zeroize the body.
+pub(crate) async fn round_trip(
+    target: HttpTarget,
+    request: Request<Full<Bytes>>,
+    body_max: usize,
+    time_limit: Duration,
+) -> Result<Response<Collected<Bytes>>, HttpError> {
     let attempt = async {
         let connected = TcpStream::connect(target.addresses.as_slice()).await;
         let connect_error = |error| HttpError::Connect(target.name.clone(), error);
@@ -78,7 +93,7 @@ async fn send<S>(
     stream: S,
     request: Request<Full<Bytes>>,
     body_max: usize,
-) -> Result<StatusAndBody, HttpError>
+) -> Result<Response<Collected<Bytes>>, HttpError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -87,13 +102,10 @@ where
         .map_err(|_| HttpError::Interrupted)?;
     let round_trip = async {
         let response = sender.send_request(request).await;
-        let response = response.map_err(|_| HttpError::Interrupted)?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), body_max).collect();
-        let mut body = body.await.map_err(|_| HttpError::Interrupted)?.aggregate();
-        let mut bytes = Zeroizing::new(vec![0; body.remaining()]);
-        body.copy_to_slice(&mut bytes);
-        Ok((status, bytes))
+        let (head, body) = response.map_err(|_| HttpError::Interrupted)?.into_parts();
+        let body = Limited::new(body, body_max).collect();
+        let body = body.await.map_err(|_| HttpError::Interrupted)?;
+        Ok(Response::from_parts(head, body))
     };
     // Drive the connection until the round trip completes.
     tokio::pin!(round_trip);

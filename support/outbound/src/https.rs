@@ -85,10 +85,45 @@ pub async fn request(
     policy: EgressPolicy,
     time_limit: Duration,
 ) -> Result<(u16, zeroize::Zeroizing<Vec<u8>>), SendError> {
-    let uri: Uri = outgoing
-        .url
-        .parse()
-        .map_err(|_| "the address is not a valid URL")?;
+    let Resolved { target, host, path } =
+        resolve(&outgoing.url, &outgoing.ca_certs, policy, time_limit).await?;
+    let mut request = Request::builder().method(outgoing.method).uri(path);
+    let is_host = |(name, _): &(String, _)| name.eq_ignore_ascii_case(HOST.as_str());
+    if !outgoing.headers.iter().any(is_host) {
+        request = request.header(HOST, host);
+    }
+    for (header, value) in &outgoing.headers {
+        request = request.header(header, value.as_str());
+    }
+    let body = Full::new(Bytes::from_owner(outgoing.body.clone()));
+    let request = request
+        .body(body)
+        .map_err(|_| "failed to build the request: invalid method, path or header")?;
+    let response = exchange(target, request, OUTBOUND_RESPONSE_BYTES_MAX, time_limit).await;
+    let (status, body) = response.map_err(|error| SendError {
+        problem: error.to_string(),
+        was_sent: !matches!(error, HttpError::Connect(..)),
+    })?;
+    Ok((status.as_u16(), body))
+}
+
+/// Where and how to send a request for a URL.
+pub(crate) struct Resolved {
+    pub target: HttpTarget,
+    /// The value of the `Host` header.
+    pub host: String,
+    /// The path and query.
+    pub path: String,
+}
+
+/// Resolves a URL to the addresses that `policy` allows.
+pub(crate) async fn resolve(
+    url: &str,
+    ca_certs: &str,
+    policy: EgressPolicy,
+    time_limit: Duration,
+) -> Result<Resolved, SendError> {
+    let uri: Uri = url.parse().map_err(|_| "the address is not a valid URL")?;
     let (is_tls, default_port) = match uri.scheme_str() {
         Some("https") => (true, HTTPS_PORT),
         Some("http") if policy.allow_http => (false, HTTP_PORT),
@@ -119,7 +154,7 @@ pub async fn request(
         true => {
             let server = ServerName::try_from(host)
                 .map_err(|_| "the host is not a valid TLS server name")?;
-            Some((tls_config(&outgoing.ca_certs)?, server))
+            Some((tls_config(ca_certs)?, server))
         }
         false => None,
     };
@@ -129,24 +164,11 @@ pub async fn request(
         tls,
     };
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let mut request = Request::builder().method(outgoing.method).uri(path);
-    let is_host = |(name, _): &(String, _)| name.eq_ignore_ascii_case(HOST.as_str());
-    if !outgoing.headers.iter().any(is_host) {
-        request = request.header(HOST, host_header);
-    }
-    for (header, value) in &outgoing.headers {
-        request = request.header(header, value.as_str());
-    }
-    let body = Full::new(Bytes::from_owner(outgoing.body.clone()));
-    let request = request
-        .body(body)
-        .map_err(|_| "failed to build the request: invalid method, path or header")?;
-    let response = exchange(target, request, OUTBOUND_RESPONSE_BYTES_MAX, time_limit).await;
-    let (status, body) = response.map_err(|error| SendError {
-        problem: error.to_string(),
-        was_sent: !matches!(error, HttpError::Connect(..)),
-    })?;
-    Ok((status.as_u16(), body))
+    Ok(Resolved {
+        target,
+        host: host_header,
+        path: path.to_owned(),
+    })
 }
 
 /// Returns a TLS configuration that trusts the CA certificates in `pem`, or the system's if it is

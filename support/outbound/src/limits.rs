@@ -7,3 +7,9 @@ pub const OUTBOUND_RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Timeout of a request to an AWS metadata endpoint. It is short, because the endpoint is either
 /// local or absent.
 pub const AWS_METADATA_MS_MAX: u64 = 2_000;
+/// Timeout of an S3 request that transfers a part of an object.
+pub const S3_TRANSFER_MS_MAX: u64 = 600_000;
+/// Maximum size of an S3 response body.
+pub const S3_RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// Maximum number of times that an S3 request is sent.
+pub const S3_ATTEMPTS_MAX: u32 = 3;

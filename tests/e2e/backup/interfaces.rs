@@ -26,7 +26,7 @@ fn tenure(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<
     command.output().map_err(text)
 }
 
-fn run_ok(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<String> {
+pub(super) fn run_ok(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<String> {
     let output = tenure(cluster, index, arguments)?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure(output.status.success(), || {
@@ -36,7 +36,7 @@ fn run_ok(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<
 }
 
 /// Returns the sorted file names in a directory.
-fn names(dir: &Path) -> Outcome<Vec<String>> {
+pub(super) fn names(dir: &Path) -> Outcome<Vec<String>> {
     let entries = fs::read_dir(dir).map_err(text)?;
     let mut names: Vec<String> = entries
         .flatten()

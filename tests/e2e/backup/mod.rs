@@ -5,6 +5,7 @@ mod broken;
 mod exact;
 mod held;
 mod interfaces;
+mod scheduled;
 mod seals;
 
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ mod audit;
 mod listener;
 mod registration;
 mod seal;
+mod snapshots;
 mod storage;
 mod top;
 
@@ -14,6 +15,7 @@ pub use audit::{AUDIT, AUDIT_OPTIONS};
 pub use listener::{LISTENER, SOCKET};
 pub use registration::SERVICE_REGISTRATION;
 pub use seal::{SEAL_AWSKMS, SEAL_SHAMIR, SEAL_STATIC, SEAL_TRANSIT, TELEMETRY};
+pub use snapshots::SNAPSHOT_AUTO;
 pub use storage::{INMEM, PERFORMANCE, RAFT, RETRY_JOIN};
 pub use top::{TOP, VARIABLES};
 
@@ -33,6 +35,7 @@ pub const TABLES: &[&KeyTable] = &[
     &TELEMETRY,
     &AUDIT,
     &AUDIT_OPTIONS,
+    &SNAPSHOT_AUTO,
     &SERVICE_REGISTRATION,
 ];
 

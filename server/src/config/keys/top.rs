@@ -47,6 +47,12 @@ pub const TOP: KeyTable = KeyTable {
             "An audit device; use one stanza for each. Without any, requests are not audited.",
         ),
         key(
+            "snapshot_auto",
+            ValueType::Stanza,
+            none,
+            "A schedule for saving snapshots; use one stanza for each.",
+        ),
+        key(
             "service_registration",
             ValueType::Stanza,
             none,

@@ -3,6 +3,7 @@
 pub mod keys;
 mod login;
 pub mod query;
+pub mod s3;
 
 use std::time::SystemTime;
 
@@ -25,7 +26,18 @@ const PROVIDER: &str = "tenure";
 /// The endpoint URL is invalid, or signing fails.
 pub fn signature(
     keys: &AwsKeys,
+    target: (&str, &AwsEndpoint),
+    headers: &[(String, Zeroizing<String>)],
+    body: &[u8],
+) -> Result<Vec<(String, Zeroizing<String>)>, String> {
+    let post = ("POST", SigningSettings::default());
+    sign_request(keys, target, post, headers, body)
+}
+
+fn sign_request(
+    keys: &AwsKeys,
     (service, endpoint): (&str, &AwsEndpoint),
+    (method, settings): (&str, SigningSettings),
     headers: &[(String, Zeroizing<String>)],
     body: &[u8],
 ) -> Result<Vec<(String, Zeroizing<String>)>, String> {
@@ -48,12 +60,12 @@ pub fn signature(
         .region(&endpoint.region)
         .name(service)
         .time(SystemTime::now())
-        .settings(SigningSettings::default())
+        .settings(settings)
         .build()
         .map_err(|error| error.to_string())?;
     let headers = headers.iter();
     let headers = headers.map(|(name, value)| (name.as_str(), value.as_str()));
-    let signed = SignableRequest::new("POST", &endpoint.url, headers, SignableBody::Bytes(body));
+    let signed = SignableRequest::new(method, &endpoint.url, headers, SignableBody::Bytes(body));
     let signed = signed.and_then(|signed| sign(signed, &parameters.into()));
     let (instructions, _) = signed.map_err(|error| error.to_string())?.into_parts();
     let headers = instructions.headers();

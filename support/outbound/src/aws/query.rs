@@ -85,14 +85,19 @@ pub fn form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> Zeroizi
         }
         text.push_str(name);
         text.push('=');
-        for byte in value.bytes() {
-            match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-                true => text.push(char::from(byte)),
-                false => text.push_str(&format!("%{byte:02X}")),
-            }
-        }
+        push_encoded(&mut text, value);
     }
     text
+}
+
+/// Appends `value`, percent-encoding every byte that is not unreserved.
+pub(super) fn push_encoded(text: &mut String, value: &str) {
+    for byte in value.bytes() {
+        match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+            true => text.push(char::from(byte)),
+            false => text.push_str(&format!("%{byte:02X}")),
+        }
+    }
 }
 
 /// Parses an XML response into its leaf elements by name, ignoring their nesting.

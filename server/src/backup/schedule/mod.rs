@@ -1,0 +1,68 @@
+//! Scheduled snapshots. The active node writes each snapshot to a directory or to S3, reads it back,
+//! and only then deletes older ones. The file names at the destination are the only record of the
+//! schedule, so it continues across restarts and failovers.
+
+mod destination;
+mod directory;
+mod names;
+mod report;
+mod runner;
+mod s3;
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use tenure_edge::telemetry::Metrics;
+use tenure_raft::node::Node;
+use tokio_util::sync::CancellationToken;
+
+use self::{report::Reporter, runner::Runner};
+use crate::{config::SnapshotSchedule, problems::Problems};
+
+/// A node's snapshot schedules.
+#[derive(Clone)]
+pub struct Scheduler {
+    node: Node,
+    schedules: Vec<SnapshotSchedule>,
+    reporter: Reporter,
+}
+
+impl Scheduler {
+    /// Creates the scheduler and registers its metrics.
+    pub fn new(
+        node: Node,
+        schedules: Vec<SnapshotSchedule>,
+        metrics: &Metrics,
+        problems: Arc<Problems>,
+    ) -> Self {
+        let reporter = Reporter::new(&schedules, metrics, problems);
+        Self {
+            node,
+            schedules,
+            reporter,
+        }
+    }
+
+    /// Runs the schedules until `deactivated` is cancelled, which abandons any snapshot in progress.
+    pub fn start(&self, deactivated: CancellationToken) {
+        let Some(cluster_id) = self.node.cluster_id() else {
+            return;
+        };
+        if self.schedules.is_empty() {
+            return;
+        }
+        let reporter = self.reporter.clone();
+        let runner = |schedule: &SnapshotSchedule| {
+            let failures = reporter.failures(schedule);
+            Runner::new(self.node.clone(), cluster_id, schedule.clone(), failures)
+        };
+        let runners: Vec<_> = self.schedules.iter().map(runner).collect();
+        tokio::spawn(async move {
+            // The report runs beside the schedules, so that it also notices one that hangs.
+            let schedules = join_all(runners.iter().map(Runner::run));
+            let work = async { tokio::join!(schedules, reporter.follow(&runners)) };
+            deactivated.run_until_cancelled(work).await;
+            reporter.withdraw();
+        });
+    }
+}

@@ -1,0 +1,212 @@
+//! Stores snapshots in an S3 bucket, one part at a time. An object appears only when its upload is
+//! complete, and is deleted again if it fails verification.
+
+use std::net::IpAddr;
+
+use bytes::BytesMut;
+use futures_util::StreamExt;
+use tenure_outbound::{
+    aws::{
+        AwsEndpoint, AwsKeys,
+        keys::CredentialChain,
+        s3::{Bucket, Upload},
+    },
+    limits::S3_RESPONSE_BYTES_MAX,
+};
+use tokio::runtime::Handle;
+
+use super::destination::{Content, Destination, Verifier, blocking};
+use crate::config::{KeySource, S3Storage};
+
+/// The region used if neither the configuration nor the environment sets one.
+const DEFAULT_REGION: &str = "us-east-1";
+
+/// Returns the size of the part that follows `parts` others. S3 allows 10,000 parts, which these
+/// sizes fill at 351 GiB.
+fn part_bytes(parts: usize) -> usize {
+    match parts {
+        ..5_000 => 8 << 20,
+        _ => 64 << 20,
+    }
+}
+
+/// A directory in a bucket.
+pub(super) struct S3 {
+    config: S3Storage,
+    credential_chain: CredentialChain,
+}
+
+/// Aborts an upload when it is dropped, because S3 keeps and bills the parts otherwise.
+struct AbortGuard(Option<(Bucket, Upload)>);
+
+impl Drop for AbortGuard {
+    fn drop(&mut self) {
+        if let (Some((bucket, upload)), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            runtime.spawn(async move {
+                if let Err(error) = bucket.abort_upload(&upload).await {
+                    tracing::warn!(error, "failed to discard an incomplete snapshot upload");
+                }
+            });
+        }
+    }
+}
+
+impl S3 {
+    pub fn new(config: S3Storage) -> Self {
+        Self {
+            config,
+            credential_chain: CredentialChain::default(),
+        }
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.config.key_prefix)
+    }
+
+    /// Returns the bucket with current credentials. Call it for each request, because temporary
+    /// credentials can expire during a long transfer.
+    async fn bucket(&self) -> Result<Bucket, String> {
+        let keys = match &self.config.keys {
+            Some((id, secret, token)) => AwsKeys {
+                id: id.clone(),
+                secret: secret.text()?,
+                session_token: token.as_ref().map(KeySource::text).transpose()?,
+            },
+            None => self.credential_chain.find().await?,
+        };
+        let region = match &self.config.region {
+            Some(region) => Some(region.clone()),
+            None => self.credential_chain.region().await,
+        };
+        let ca_certs = match &self.config.ca_file {
+            Some(path) => (tokio::fs::read_to_string(path).await)
+                .map_err(|error| format!("failed to read {}: {error}", path.display()))?,
+            None => String::new(),
+        };
+        Ok(Bucket {
+            endpoint: bucket_endpoint(&self.config, region.as_deref().unwrap_or(DEFAULT_REGION)),
+            keys,
+            ca_certs,
+        })
+    }
+
+    /// Uploads all parts, and returns their total size.
+    async fn upload_parts(&self, upload: &mut Upload, mut content: Content) -> Result<u64, String> {
+        let (mut buffer, mut size) = (BytesMut::new(), 0);
+        while let Some(chunk) = content.next().await.transpose()? {
+            size += chunk.len() as u64;
+            buffer.extend_from_slice(&chunk);
+            // Some S3-compatible services require parts of equal size.
+            while buffer.len() > part_bytes(upload.parts()) {
+                let part = buffer.split_to(part_bytes(upload.parts())).freeze();
+                self.bucket().await?.upload_part(upload, part).await?;
+            }
+        }
+        let last = buffer.freeze();
+        self.bucket().await?.upload_part(upload, last).await?;
+        Ok(size)
+    }
+}
+
+#[tonic::async_trait]
+impl Destination for S3 {
+    fn locate(&self, name: &str) -> String {
+        format!("s3://{}/{}", self.config.bucket, self.key(name))
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, String> {
+        let objects = self.bucket().await?.list(&self.key(prefix)).await?;
+        let relative = |(key, size): (String, u64)| {
+            Some((key.strip_prefix(&self.config.key_prefix)?.to_owned(), size))
+        };
+        Ok(objects.into_iter().filter_map(relative).collect())
+    }
+
+    async fn store(&self, name: &str, content: Content) -> Result<u64, String> {
+        let mut headers = vec![("content-type", "application/octet-stream")];
+        if let Some(algorithm) = self.config.encryption {
+            headers.push(("x-amz-server-side-encryption", algorithm));
+        }
+        if let Some(key) = &self.config.kms_key {
+            headers.push(("x-amz-server-side-encryption-aws-kms-key-id", key));
+        }
+        let bucket = self.bucket().await?;
+        let mut upload = bucket.start_upload(&self.key(name), &headers).await?;
+        let mut guard = AbortGuard(Some((bucket, upload.clone())));
+        let size = self.upload_parts(&mut upload, content).await?;
+        let verified = async {
+            self.bucket().await?.complete_upload(&upload).await?;
+            guard.0 = None;
+            self.verify(name, size).await
+        };
+        let verified = verified.await;
+        if verified.is_err()
+            && let Err(error) = self.delete(name).await
+        {
+            let file = self.locate(name);
+            tracing::warn!(file, error, "failed to delete an unverified snapshot");
+        }
+        verified.map(|()| size)
+    }
+
+    async fn verify(&self, name: &str, size: u64) -> Result<(), String> {
+        let (key, mut verifier) = (self.key(name), Verifier::default());
+        for start in (0..size).step_by(S3_RESPONSE_BYTES_MAX) {
+            let end = size.min(start.saturating_add(S3_RESPONSE_BYTES_MAX as u64));
+            let chunk = self.bucket().await?.read(&key, start..end).await?;
+            verifier = blocking(move || verifier.push(&chunk).map(|()| verifier)).await?;
+        }
+        verifier.finish(size)
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), String> {
+        self.bucket().await?.delete(&self.key(name)).await
+    }
+}
+
+/// Returns the bucket's URL. Like the AWS SDKs, it puts the bucket in the host name if the result
+/// can be resolved and matches a wildcard certificate.
+fn bucket_endpoint(config: &S3Storage, region: &str) -> AwsEndpoint {
+    let mut endpoint = AwsEndpoint::s3(region, config.endpoint.as_deref().unwrap_or_default());
+    let service = endpoint.url.trim_end_matches('/');
+    let (scheme, authority) = service.split_once("://").unwrap_or(("https", service));
+    let host = authority.split(':').next().unwrap_or_default();
+    let is_address = host.starts_with('[') || host.parse::<IpAddr>().is_ok();
+    let bucket = &config.bucket;
+    let is_label = (bucket.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+    endpoint.url = match config.force_path_style || is_address || !is_label {
+        true => format!("{service}/{bucket}/"),
+        false => format!("{scheme}://{bucket}.{authority}/"),
+    };
+    endpoint
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bucket_is_in_the_host_name_where_possible() {
+        for (bucket, endpoint, force_path_style, expected) in [
+            ("b", "", false, "https://b.s3.eu-west-1.amazonaws.com/"),
+            ("a.b", "", false, "https://s3.eu-west-1.amazonaws.com/a.b/"),
+            ("b", "http://minio:9000", false, "http://b.minio:9000/"),
+            ("b", "http://minio:9000", true, "http://minio:9000/b/"),
+            ("b", "https://10.0.0.1:9", false, "https://10.0.0.1:9/b/"),
+            ("b", "https://[::1]:9", false, "https://[::1]:9/b/"),
+        ] {
+            let config = S3Storage {
+                bucket: bucket.to_owned(),
+                key_prefix: String::new(),
+                region: None,
+                endpoint: (!endpoint.is_empty()).then(|| endpoint.to_owned()),
+                force_path_style,
+                ca_file: None,
+                encryption: None,
+                kms_key: None,
+                keys: None,
+            };
+            assert_eq!(bucket_endpoint(&config, "eu-west-1").url, expected);
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! A minimal S3 client: multipart uploads, ranged reads, listing and deletion. Each request is
+//! retried after a transient failure, so that one lost connection does not fail a long transfer.
+
+use std::{ops::Range, time::Duration};
+
+use aws_sigv4::http_request::{
+    PayloadChecksumKind, PercentEncodingMode, SigningSettings, UriPathNormalizationMode,
+};
+use bytes::Bytes;
+use http::{Response, header};
+use http_body_util::Full;
+use tenure_aws_types::AwsValues;
+use zeroize::Zeroizing;
+
+use super::{
+    AwsEndpoint, AwsKeys,
+    query::{self, AwsError},
+    sign_request,
+};
+use crate::{
+    http_client::round_trip,
+    https::{EgressPolicy, Resolved, resolve},
+    limits::{OUTBOUND_REQUEST_MS_MAX, S3_ATTEMPTS_MAX, S3_RESPONSE_BYTES_MAX, S3_TRANSFER_MS_MAX},
+};
+
+/// The delay between two attempts of a request.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// A bucket, and the credentials to access it.
+#[derive(Clone)]
+pub struct Bucket {
+    /// The bucket's URL, which ends with a slash, and its region.
+    pub endpoint: AwsEndpoint,
+    /// The credentials.
+    pub keys: AwsKeys,
+    /// PEM-encoded CA certificates. If empty, the system's trust store is used.
+    pub ca_certs: String,
+}
+
+/// A multipart upload. Its object does not exist until the upload is completed.
+#[derive(Clone)]
+pub struct Upload {
+    key: String,
+    id: String,
+    /// The ETag of each uploaded part.
+    parts: Vec<String>,
+}
+
+impl Upload {
+    /// Returns the number of parts uploaded so far.
+    pub fn parts(&self) -> usize {
+        self.parts.len()
+    }
+}
+
+/// One request to a bucket.
+#[derive(Default)]
+struct Call<'a> {
+    /// The name of the S3 operation, for errors.
+    action: &'static str,
+    method: &'static str,
+    key: &'a str,
+    query: &'a [(&'a str, &'a str)],
+    headers: &'a [(&'a str, &'a str)],
+    body: Bytes,
+    /// Whether the request may take long because of the size of an object.
+    is_transfer: bool,
+}
+
+/// Each method fails with a message that names the S3 operation and contains no secrets.
+impl Bucket {
+    /// Returns the key and size of each object whose key starts with `prefix`.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, String> {
+        let (mut objects, mut token) = (Vec::new(), None::<String>);
+        loop {
+            let mut query = vec![("list-type", "2"), ("prefix", prefix)];
+            query.extend(token.as_deref().map(|token| ("continuation-token", token)));
+            let call = Call {
+                action: "ListObjectsV2",
+                method: "GET",
+                query: &query,
+                ..Call::default()
+            };
+            let page = self.send_for_xml(&call).await?;
+            for (key, size) in page.all("Key").zip(page.all("Size")) {
+                let size = size.parse();
+                let size = size.map_err(|_| "S3 ListObjectsV2 returned an invalid size")?;
+                objects.push((key.to_owned(), size));
+            }
+            match page.get("NextContinuationToken") {
+                None | Some("") => return Ok(objects),
+                Some(next) if Some(next) == token.as_deref() => {
+                    return Err("S3 ListObjectsV2 returned the same page twice".to_owned());
+                }
+                Some(next) => token = Some(next.to_owned()),
+            }
+        }
+    }
+
+    /// Reads a non-empty range of an object, of at most [`S3_RESPONSE_BYTES_MAX`].
+    pub async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes, String> {
+        let range = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
+        let call = Call {
+            action: "GetObject",
+            method: "GET",
+            key,
+            headers: &[("range", &range)],
+            is_transfer: true,
+            ..Call::default()
+        };
+        Ok(self.send(&call).await?.into_body())
+    }
+
+    /// Deletes an object. Succeeds even if it does not exist.
+    pub async fn delete(&self, key: &str) -> Result<(), String> {
+        let call = Call {
+            action: "DeleteObject",
+            method: "DELETE",
+            key,
+            ..Call::default()
+        };
+        self.send(&call).await.map(drop)
+    }
+
+    /// Starts an upload. `headers` apply to the object, such as its server-side encryption.
+    pub async fn start_upload(
+        &self,
+        key: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Upload, String> {
+        let call = Call {
+            action: "CreateMultipartUpload",
+            method: "POST",
+            key,
+            query: &[("uploads", "")],
+            headers,
+            ..Call::default()
+        };
+        let response = self.send_for_xml(&call).await?;
+        let id = response.get("UploadId");
+        let id = id.ok_or("S3 CreateMultipartUpload returned no upload ID")?;
+        Ok(Upload {
+            key: key.to_owned(),
+            id: id.to_owned(),
+            parts: Vec::new(),
+        })
+    }
+
+    /// Uploads the next part. Every part but the last must have at least 5 MiB.
+    pub async fn upload_part(&self, upload: &mut Upload, body: Bytes) -> Result<(), String> {
+        let number = (upload.parts.len() + 1).to_string();
+        let call = Call {
+            action: "UploadPart",
+            method: "PUT",
+            key: &upload.key,
+            query: &[("partNumber", &number), ("uploadId", &upload.id)],
+            body,
+            is_transfer: true,
+            ..Call::default()
+        };
+        let response = self.send(&call).await?;
+        let etag = response.headers().get(header::ETAG);
+        let etag = etag.and_then(|etag| etag.to_str().ok());
+        let etag = etag.ok_or("S3 UploadPart returned no ETag")?;
+        upload.parts.push(etag.to_owned());
+        Ok(())
+    }
+
+    /// Creates the object from the uploaded parts. It may exist even if this fails.
+    pub async fn complete_upload(&self, upload: &Upload) -> Result<(), String> {
+        let mut xml = String::from("<CompleteMultipartUpload>");
+        for (number, etag) in (1..).zip(&upload.parts) {
+            let etag = etag.replace('&', "&amp;").replace('<', "&lt;");
+            xml += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+        }
+        xml += "</CompleteMultipartUpload>";
+        let call = Call {
+            action: "CompleteMultipartUpload",
+            method: "POST",
+            key: &upload.key,
+            query: &[("uploadId", &upload.id)],
+            headers: &[("content-type", "application/xml")],
+            body: xml.into(),
+            is_transfer: true,
+        };
+        self.send_for_xml(&call).await.map(drop)
+    }
+
+    /// Discards an upload and its parts.
+    pub async fn abort_upload(&self, upload: &Upload) -> Result<(), String> {
+        let call = Call {
+            action: "AbortMultipartUpload",
+            method: "DELETE",
+            key: &upload.key,
+            query: &[("uploadId", &upload.id)],
+            ..Call::default()
+        };
+        self.send(&call).await.map(drop)
+    }
+
+    async fn send_for_xml(&self, call: &Call<'_>) -> Result<AwsValues, String> {
+        let body = self.send(call).await?.into_body();
+        let values = query::read(200, body.trim_ascii_start());
+        let values = values.map_err(|error| call.failed(&error.into_message()))?;
+        // S3 reports an error with status 200 if it has already sent the headers.
+        match values.get("Code") {
+            Some(code) => Err(call.failed(code)),
+            None => Ok(values),
+        }
+    }
+
+    async fn send(&self, call: &Call<'_>) -> Result<Response<Bytes>, String> {
+        let mut attempts = 1;
+        loop {
+            match self.send_once(call).await {
+                Ok(response) => return Ok(response),
+                Err(error) if attempts == S3_ATTEMPTS_MAX || !is_transient(&error) => {
+                    return Err(call.failed(&error.into_message()));
+                }
+                Err(_) => tokio::time::sleep(RETRY_DELAY * attempts).await,
+            }
+            attempts += 1;
+        }
+    }
+
+    async fn send_once(&self, call: &Call<'_>) -> Result<Response<Bytes>, AwsError> {
+        let endpoint = AwsEndpoint {
+            url: format!("{}{}", self.endpoint.url, call.path_and_query()),
+            region: self.endpoint.region.clone(),
+        };
+        let mut time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
+        let policy = EgressPolicy::ALLOW_HTTP;
+        let Resolved { target, host, path } =
+            resolve(&endpoint.url, &self.ca_certs, policy, time_limit).await?;
+        let host = [("host", host.as_str())];
+        let mut headers: Vec<_> = (host.iter().chain(call.headers))
+            .map(|&(name, value)| (name.to_owned(), Zeroizing::new(value.to_owned())))
+            .collect();
+        let signed = sign_request(
+            &self.keys,
+            ("s3", &endpoint),
+            (call.method, signing_settings()),
+            &headers,
+            &call.body,
+        );
+        headers.extend(signed.map_err(AwsError::NotSent)?);
+        let mut request = http::Request::builder().method(call.method).uri(path);
+        for (name, value) in &headers {
+            request = request.header(name, value.as_str());
+        }
+        // Some servers require a length even for an empty body.
+        if matches!(call.method, "POST" | "PUT") {
+            request = request.header(header::CONTENT_LENGTH, call.body.len());
+        }
+        let request = request.body(Full::new(call.body.clone()));
+        let request = request.map_err(|_| AwsError::NotSent("invalid header".to_owned()))?;
+        if call.is_transfer {
+            time_limit = Duration::from_millis(S3_TRANSFER_MS_MAX);
+        }
+        let response = round_trip(target, request, S3_RESPONSE_BYTES_MAX, time_limit).await;
+        let response = response.map_err(|error| AwsError::OutcomeUnknown(error.to_string()))?;
+        let response = response.map(|body| body.to_bytes());
+        if !response.status().is_success() {
+            // This returns an error for every status but 200.
+            query::read(response.status().as_u16(), response.body())?;
+        }
+        Ok(response)
+    }
+}
+
+impl Call<'_> {
+    /// Returns the request's URL, relative to the bucket.
+    fn path_and_query(&self) -> String {
+        let mut path = String::new();
+        query::push_encoded(&mut path, self.key);
+        let path = path.replace("%2F", "/");
+        match self.query {
+            [] => path,
+            query => format!("{path}?{}", query::form(query.iter().copied()).as_str()),
+        }
+    }
+
+    fn failed(&self, problem: &str) -> String {
+        format!("S3 {} failed: {problem}", self.action)
+    }
+}
+
+fn is_transient(error: &AwsError) -> bool {
+    match error {
+        AwsError::Rejected { status, code, .. } => {
+            matches!(status, 429 | 500..) || code == "RequestTimeout"
+        }
+        AwsError::NotSent(_) | AwsError::OutcomeUnknown(_) => true,
+    }
+}
+
+/// Unlike other services, S3 signs the path as it is sent, and requires the body's hash in a header.
+fn signing_settings() -> SigningSettings {
+    let mut settings = SigningSettings::default();
+    settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+    settings.percent_encoding_mode = PercentEncodingMode::Single;
+    settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+    settings
+}

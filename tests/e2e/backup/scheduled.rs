@@ -1,0 +1,241 @@
+//! Scheduled snapshots, to a directory and to S3.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use tenure_tests::Scenario;
+use tenure_tests::moto::Moto;
+use tenure_tests::server_cluster::{
+    Outcome, ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
+
+use super::interfaces::{names, run_ok};
+use super::{fill, get_cubbyhole, put_cubbyhole, records};
+use crate::{ensure, run, single_node, text};
+
+const LAST_SUCCESS: &str = "tenure_backup_last_success_timestamp_seconds{name=\"test\"}";
+const LAST_SIZE: &str = "tenure_backup_last_size_bytes{name=\"test\"}";
+const FAILURES: &str = "tenure_backup_failures_total{name=\"test\"}";
+const OVERDUE: &str = "tenure_problem{kind=\"backup_overdue\"}";
+
+fn local(dir: &Path, interval: &str, retain: usize) -> String {
+    format!(
+        "snapshot_auto \"test\" {{\n interval = \"{interval}\"\n retain = {retain}\n \
+         storage_type = \"local\"\n path_prefix = \"{}\"\n}}\n",
+        dir.display()
+    )
+}
+
+async fn restart_with(cluster: &mut ServerCluster, stanza: String) -> Outcome<()> {
+    cluster.options.top = stanza;
+    cluster.restart(0).await?;
+    cluster.unseal(0).await
+}
+
+async fn metric(cluster: &ServerCluster, index: usize, name: &str) -> Outcome<Option<u64>> {
+    let metrics = cluster.root_at(index)?.metrics().await.map_err(text)?;
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+    Ok(value.and_then(|value| value.trim().parse().ok()))
+}
+
+/// Waits until the first node exports a metric with an accepted value, and returns the value.
+async fn wait_metric(
+    cluster: &ServerCluster,
+    name: &str,
+    accept: impl Fn(u64) -> bool,
+) -> Outcome<u64> {
+    wait_until(name, WAIT_TIMEOUT, async || {
+        let value = metric(cluster, 0, name).await?;
+        (value.filter(|value| accept(*value))).ok_or_else(|| format!("it is {value:?}"))
+    })
+    .await
+}
+
+/// Waits until the directory holds exactly one file, a snapshot, and returns its name.
+async fn wait_single_file(dir: &Path) -> Outcome<String> {
+    wait_until("one snapshot", WAIT_TIMEOUT, async || {
+        match &names(dir)?[..] {
+            [name] if name.ends_with(".snap") => Ok(name.clone()),
+            names => Err(format!("{names:?}")),
+        }
+    })
+    .await
+}
+
+/// Returns the name that the schedule which wrote `name` uses on New Year's Day of `year`.
+fn dated(name: &str, year: u32) -> String {
+    let (_, cluster) = name.rsplit_once('-').unwrap();
+    format!("tenure-snapshot-test-{year}0101T000000Z-{cluster}")
+}
+
+/// Checks that restoring `file` with the CLI undoes a later write.
+async fn check_restore(cluster: &ServerCluster, file: &Path) -> Outcome<()> {
+    let (root, file) = (cluster.client()?, file.display().to_string());
+    put_cubbyhole(&root, "x", "after").await?;
+    let restore = ["operator", "raft", "snapshot", "restore", &file];
+    run_ok(cluster, 0, &restore)?;
+    let value = get_cubbyhole(&root, "x").await?;
+    ensure(value.contains("before"), || value)
+}
+
+async fn node_with_secret(scenario: &Scenario) -> Outcome<ServerCluster> {
+    let cluster = single_node(scenario).await?;
+    put_cubbyhole(&cluster.client()?, "x", "before").await?;
+    Ok(cluster)
+}
+
+#[test]
+fn damaged_and_foreign_files_do_not_count_as_snapshots() {
+    run("backup::scheduled::damaged_and_foreign", async |scenario| {
+        let mut cluster = node_with_secret(scenario).await?;
+        let dir = scenario.dir().join("backups");
+        restart_with(&mut cluster, local(&dir, "1d", 2)).await?;
+        let first = wait_single_file(&dir).await?;
+        let taken = wait_metric(&cluster, LAST_SUCCESS, |_| true).await?;
+        let metadata = fs::metadata(dir.join(&first)).map_err(text)?;
+        wait_metric(&cluster, LAST_SIZE, |size| size == metadata.len()).await?;
+        let mode = metadata.permissions().mode();
+        ensure(mode & 0o777 == 0o600, || format!("mode {mode:o}"))?;
+        check_restore(&cluster, &dir.join(&first)).await?;
+
+        scenario.log("the last snapshot is truncated, and other files surround it");
+        let mut content = fs::read(dir.join(&first)).map_err(text)?;
+        content.pop();
+        let kept = [
+            first.clone(),
+            dated(&first, 2999),
+            dated("another-00000000.snap", 2001),
+            format!("{}.keep", dated(&first, 2001)),
+        ];
+        let deleted = [
+            dated(&first, 2001),
+            format!("{}.partial", dated(&first, 2002)),
+        ];
+        for name in kept.iter().chain(&deleted) {
+            fs::write(dir.join(name), &content).map_err(text)?;
+        }
+        restart_with(&mut cluster, local(&dir, "1d", 2)).await?;
+        wait_metric(&cluster, LAST_SUCCESS, |time| time > taken).await?;
+        wait_until("retention", WAIT_TIMEOUT, async || {
+            let (old, new): (Vec<_>, Vec<_>) =
+                (names(&dir)?.into_iter()).partition(|name| kept.contains(name));
+            ensure(old.len() == kept.len() && new.len() == 1, || {
+                format!("{old:?} {new:?}")
+            })?;
+            records(&fs::read(dir.join(&new[0])).map_err(text)?).map(drop)
+        })
+        .await
+    });
+}
+
+#[test]
+fn a_failing_destination_is_reported_until_it_recovers() {
+    run("backup::scheduled::failing_destination", async |scenario| {
+        // A file is in the way of the directory.
+        let dir = scenario.dir().join("backups");
+        fs::write(&dir, "").map_err(text)?;
+        let options = ServerOptions {
+            top: local(&dir, "2s", 1),
+            ..ServerOptions::new(1)?
+        };
+        let cluster = crate::start(scenario, options).await?;
+        wait_metric(&cluster, FAILURES, |count| count >= 2).await?;
+        wait_metric(&cluster, OVERDUE, |value| value == 1).await?;
+        let success = metric(&cluster, 0, LAST_SUCCESS).await?;
+        ensure(success.is_none(), || format!("{success:?}"))?;
+
+        fs::remove_file(&dir).map_err(text)?;
+        wait_metric(&cluster, OVERDUE, |value| value == 0).await?;
+        let first = wait_single_file(&dir).await?;
+        wait_until("a later snapshot replaces it", WAIT_TIMEOUT, async || {
+            let current = wait_single_file(&dir).await?;
+            ensure(current > first, || current.clone())
+        })
+        .await
+    });
+}
+
+#[test]
+fn the_next_active_node_continues_the_schedule() {
+    run("backup::scheduled::next_active_node", async |scenario| {
+        let dir = scenario.dir().join("backups");
+        let options = ServerOptions {
+            top: local(&dir, "1d", 5),
+            ..ServerOptions::new(3)?
+        };
+        let mut cluster = crate::start(scenario, options).await?;
+        let first = wait_single_file(&dir).await?;
+        let active = cluster.wait_active().await?;
+        cluster.node_mut(active)?.kill();
+        wait_until("one node reports a snapshot", WAIT_TIMEOUT, async || {
+            let mut reported = Vec::new();
+            for index in crate::others(active) {
+                reported.extend(metric(&cluster, index, LAST_SUCCESS).await?);
+            }
+            ensure(reported.len() == 1, || format!("{reported:?}"))
+        })
+        .await?;
+        let files = names(&dir)?;
+        ensure(files == [first], || format!("{files:?}"))
+    });
+}
+
+/// Returns the key, encryption and ETag of each object in moto's bucket.
+fn objects(moto: &Moto) -> Outcome<Vec<String>> {
+    let script = "s3 = client('s3')
+for item in s3.list_objects_v2(Bucket='orders').get('Contents', []):
+    found = s3.get_object(Bucket='orders', Key=item['Key'])
+    print(item['Key'], found.get('ServerSideEncryption'), item['ETag'])";
+    let output = moto.run(&moto.admin, script)?;
+    Ok(output.lines().map(str::to_owned).collect())
+}
+
+#[test]
+fn s3_snapshots_are_uploaded_in_parts_and_restored() {
+    run("backup::scheduled::s3", async |scenario| {
+        let moto = Moto::start(&scenario.logs())?;
+        let stanza = format!(
+            "snapshot_auto \"test\" {{\n interval = \"1d\"\n storage_type = \"aws-s3\"\n \
+             aws_s3_bucket = \"orders\"\n aws_s3_endpoint = \"{}\"\n \
+             aws_s3_server_side_encryption = true\n}}\n",
+            moto.url()
+        );
+        let mut cluster = node_with_secret(scenario).await?;
+        // 9 MiB need two parts.
+        fill(&cluster.client()?, 36).await?;
+        cluster.node_mut(0)?.environment.extend([
+            ("AWS_ACCESS_KEY_ID".into(), moto.admin.id.clone()),
+            ("AWS_SECRET_ACCESS_KEY".into(), moto.admin.secret.clone()),
+        ]);
+        restart_with(&mut cluster, stanza.clone()).await?;
+        let taken = wait_metric(&cluster, LAST_SUCCESS, |_| true).await?;
+        let found = objects(&moto)?;
+        let is_expected = |object: &str| object.contains(" AES256 ") && object.ends_with("-2\"");
+        ensure(found.len() == 1 && is_expected(&found[0]), || {
+            format!("{found:?}")
+        })?;
+
+        let (first, _) = found[0].split_once(' ').unwrap();
+        let file = scenario.dir().join("downloaded.snap");
+        let script = format!(
+            "s3 = client('s3')
+open('{}', 'wb').write(s3.get_object(Bucket='orders', Key='{first}')['Body'].read())
+s3.put_object(Bucket='orders', Key='{first}', Body=b'damaged')
+s3.put_object(Bucket='orders', Key='{first}.keep', Body=b'')",
+            file.display()
+        );
+        moto.run(&moto.admin, &script)?;
+        check_restore(&cluster, &file).await?;
+
+        scenario.log("after a restart, the damaged object is replaced and deleted");
+        restart_with(&mut cluster, stanza).await?;
+        wait_metric(&cluster, LAST_SUCCESS, |time| time > taken).await?;
+        wait_until("retention", WAIT_TIMEOUT, async || {
+            let found = objects(&moto)?;
+            let is_done = found.len() == 2 && found[0].contains(".keep ") && is_expected(&found[1]);
+            ensure(is_done, || format!("{found:?}"))
+        })
+        .await
+    });
+}
