@@ -47,9 +47,9 @@ test: ## the main suite: units, properties, crash tests, clusters of real proces
 test-unit: ## the unit tests only; needs neither Python nor PostgreSQL
 	.ci/nextest --lib
 
-test-slow: test-setup ## the input sweeps and timing measurements that make test leaves out (about 5 minutes)
+test-slow: test-setup ## the input sweeps and the tests that assert a speed (about 7 minutes)
 	$(CARGO) build --locked --workspace --all-targets
-	.ci/nextest --ignore-default-filter -E 'not default()'
+	.ci/nextest --ignore-default-filter -E 'not default()' --test-threads 1
 
 test-setup:
 	.ci/setup --tests >/dev/null
