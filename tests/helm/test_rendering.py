@@ -7,7 +7,8 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from chart import CHART, ROOT, VARIANTS, Rejected, Resources, helm, render, variant, yaml
+import yaml  # type: ignore[import-untyped]
+from chart import CHART, ROOT, VARIANTS, Rejected, Resources, helm, render, variant
 
 # The validator has no schemas for these.
 CUSTOM_KINDS = {"Certificate", "ServiceMonitor", "PrometheusRule"}
