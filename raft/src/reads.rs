@@ -242,7 +242,20 @@ impl ReadConfirmer {
             .peers
             .raft_client(leader)
             .map_err(|_| ReadError::NoLeader)?;
-        let result = tokio::time::timeout(self.wait(), client.read_index(request)).await;
+        let mut metrics = self.raft.server_metrics();
+        let replaced = async {
+            while metrics.borrow_and_update().current_leader == Some(leader) {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = tokio::time::timeout(self.wait(), client.read_index(request)) => result,
+            // A leader that hangs must not delay the reads that its successor can confirm.
+            () = replaced => return Err(ReadError::NoLeader),
+        };
         match result {
             Ok(Ok(response)) => {
                 let response = response.into_inner();

@@ -3,7 +3,7 @@
 //! all members move at once, they find each other through the configured addresses, which needs no
 //! commit.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
 use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
@@ -28,6 +28,21 @@ impl Node {
             }
             sleep(Duration::from_millis(PEER_SEARCH_INTERVAL_MS)).await;
         }
+    }
+
+    /// Returns the address to announce to `peer`. That is the configured one, unless it is a DNS
+    /// name and the peer responds but has not connected back. The name may then resolve to an earlier
+    /// address, as it does for a while after a pod restarts, so the IP address is announced.
+    pub(super) fn address_to_announce(&self, core: &Core, peer: NodeId) -> String {
+        let (config, peers) = (&self.shared.config, &self.shared.peers);
+        let is_name = config.peer_address.parse::<SocketAddr>().is_err();
+        if is_name && self.recent_sample(core, peer).is_some() && !peers.is_connected_from(peer) {
+            let bound = Some(config.peer_listen.ip()).filter(|ip| !ip.is_unspecified());
+            if let Some(ip) = bound.or_else(|| peers.source_ip_towards(peer)) {
+                return SocketAddr::new(ip, config.peer_listen.port()).to_string();
+            }
+        }
+        config.peer_address.clone()
     }
 
     fn has_unreachable_member(&self, core: &Core) -> bool {

@@ -38,13 +38,14 @@ const YIELD_EVERY: Duration = Duration::from_secs(60);
 impl Node {
     /// Spawns the background tasks. They stop with the node.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 11] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 12] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
             |node| Box::pin(async move { node.follow_raft().await }),
             |node| Box::pin(async move { node.follow_time().await }),
             |node| Box::pin(async move { node.poll_peers().await }),
+            |node| Box::pin(async move { node.probe_reads().await }),
             |node| Box::pin(async move { node.search_for_members().await }),
             |node| Box::pin(async move { node.sample_disk_space().await }),
             |node| Box::pin(async move { node.follow_connections().await }),
@@ -234,7 +235,7 @@ impl Node {
         let client = self.shared.peers.raft_client(id);
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
         let request = wire::PeerStatusRequest {
-            peer_address: self.shared.config.peer_address.clone(),
+            peer_address: self.address_to_announce(core, id),
         };
         let response = timeout(POLL_WAIT, client.status(request)).await;
         let response = response.map_err(|_| {

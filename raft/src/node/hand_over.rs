@@ -88,6 +88,7 @@ impl Node {
                 return Err(HandOverError::NotLeader);
             }
             if self.wait_for_next_term(core, leadership).await {
+                self.wait_for_successor(core).await;
                 return Ok(candidate);
             }
             tracing::warn!(
@@ -149,6 +150,14 @@ impl Node {
             "the transfer target catches up",
         );
         caught_up.await.is_ok()
+    }
+
+    /// Waits briefly until the new term has a leader. This node may be about to exit, but the
+    /// candidate may need its vote, and the other nodes forward calls here until then.
+    async fn wait_for_successor(&self, core: &Core) {
+        let wait = core.raft.wait(Some(self.shared.config.timing.lease()));
+        let elected = wait.metrics(|now| now.current_leader.is_some(), "a successor is elected");
+        let _ = elected.await;
     }
 
     async fn wait_for_next_term(&self, core: &Core, leadership: LeaderId) -> bool {

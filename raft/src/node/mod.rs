@@ -175,6 +175,8 @@ pub(crate) struct Shared {
     disk: Mutex<Option<DiskSpace>>,
     /// Boot time at which a leader was last known to have a quorum.
     quorum_seen_at: Mutex<Option<Duration>>,
+    /// Boot time of the last quorum-confirmed read. Cleared while there is no quorum.
+    read_confirmed_at: Mutex<Option<Duration>>,
     /// Boot time since which the leader has consistently reported that this node is not a member.
     removal_reported_since: Mutex<Option<Duration>>,
     /// Whether the removal is confirmed.
@@ -286,7 +288,12 @@ impl Node {
         if self.is_disk_stalled() {
             return Err(ReadError::NoLeader);
         }
-        core.reads.read(consistency, deadline).await
+        let began = (consistency == Consistency::Quorum).then(|| core.clock.boottime());
+        let read = core.reads.read(consistency, deadline).await?;
+        if let Some(began) = began {
+            self.record_confirmed_read(began);
+        }
+        Ok(read)
     }
 
     /// Returns whether the local state includes every write acknowledged before the call, because a

@@ -1,5 +1,5 @@
-//! Tracks whether the cluster has a quorum. It uses only existing heartbeats and status polls, so
-//! health probes cause no extra messages.
+//! Tracks whether the cluster has a quorum, and whether this node can serve reads. A healthy node
+//! uses only existing heartbeats and status polls, so health probes cause no extra messages.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering},
@@ -7,8 +7,10 @@ use std::{
 };
 
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
+use tokio::time::{Instant, sleep};
 
-use super::{Core, Node, sample::SAMPLE_AGE_MAX};
+use super::{Core, Node, background::TICK, sample::SAMPLE_AGE_MAX};
+use crate::reads::Consistency;
 
 /// The quorum counts as lost after this long without evidence of one. A normal election is shorter.
 pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;
@@ -16,10 +18,15 @@ pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;
 /// How long a leader must keep reporting this node's removal before the node accepts it.
 const REMOVAL_CONFIRMED_AFTER: Duration = Duration::from_millis(1_500);
 
+/// After this long without evidence of a quorum, a node tries a read instead of waiting for the next
+/// status poll, which a dead peer delays.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
+
 /// The cluster's quorum status, as seen by one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quorum {
-    /// A leader with a quorum was seen within [`QUORUM_SILENCE_MAX`].
+    /// A leader with a quorum was in contact with this node, in both directions, within
+    /// [`QUORUM_SILENCE_MAX`].
     Held,
     /// No such leader was seen: too many members are down, or this node is partitioned from them.
     Lost,
@@ -41,19 +48,72 @@ impl Node {
         *seen_at = (*seen_at).max(self.leader_quorum_seen_at(core));
         match *seen_at {
             Some(at) if now.saturating_sub(at) <= QUORUM_SILENCE_MAX => Quorum::Held,
-            _ => Quorum::Lost,
+            _ => {
+                // The node may fall behind, so only a later read shows that it has caught up.
+                *lock(&self.shared.read_confirmed_at) = None;
+                Quorum::Lost
+            }
         }
     }
 
-    /// Returns the boot time at which the current leader was last known to have a quorum.
+    /// Returns whether this node can serve a linearizable read: it is in contact with a leader that
+    /// has a quorum, and it has caught up. This stays true during a normal election, because reads
+    /// wait for the next leader.
+    pub fn can_serve_reads(&self) -> bool {
+        self.quorum() == Quorum::Held
+            && self.has_caught_up()
+            && !self.is_disk_stalled()
+            && !self.is_lagging()
+    }
+
+    /// Returns whether a read has succeeded since this node last was without a quorum.
+    fn has_caught_up(&self) -> bool {
+        let has_read = lock(&self.shared.read_confirmed_at).is_some();
+        self.is_active() || (has_read && self.core().is_some_and(|core| core.clock.is_known()))
+    }
+
+    /// Records that a quorum confirmed a read which began at this boot time.
+    pub(super) fn record_confirmed_read(&self, began: Duration) {
+        let mut confirmed_at = lock(&self.shared.read_confirmed_at);
+        *confirmed_at = (*confirmed_at).max(Some(began));
+    }
+
+    /// Tries reads on an unsealed node while it has not caught up, or its leader is silent.
+    pub(super) async fn probe_reads(self) {
+        let Some(core) = self.core() else { return };
+        let timeout = self.shared.config.timing.stall_limit() * 2;
+        loop {
+            sleep(TICK).await;
+            if !self.shared.unsealed.load(Ordering::Acquire) || self.quorum() == Quorum::Removed {
+                continue;
+            }
+            let seen_at = *lock(&self.shared.quorum_seen_at);
+            let is_recent =
+                seen_at.is_some_and(|at| core.clock.boottime().saturating_sub(at) < PROBE_AFTER);
+            if !is_recent || !self.has_caught_up() {
+                let _ = self
+                    .read(Consistency::Quorum, Instant::now() + timeout)
+                    .await;
+            }
+        }
+    }
+
+    /// Returns the boot time at which the current leader was last known to have a quorum and to
+    /// reach this node.
     fn leader_quorum_seen_at(&self, core: &Core) -> Option<Duration> {
         let leader = core.raft.server_metrics().borrow_watched().current_leader?;
-        if leader != core.identity.node_id {
-            let sample = self.recent_sample(core, leader)?;
-            // Older releases do not send this field.
-            return sample.leads.unwrap_or(true).then_some(sample.at);
-        }
         let now = core.clock.boottime();
+        if leader != core.identity.node_id {
+            // This node's own requests do not show that the leader can reach it.
+            let silence = self.shared.peers.progress().leader_silence(leader)?;
+            let sample = self.recent_sample(core, leader);
+            // Older releases do not send this field.
+            let polled_at = sample
+                .filter(|peer| peer.leads.unwrap_or(true))
+                .map(|peer| peer.at);
+            let confirmed_at = polled_at.max(*lock(&self.shared.read_confirmed_at))?;
+            return Some(confirmed_at.min(now.saturating_sub(silence)));
+        }
         if core.is_single_voter() {
             return Some(now);
         }

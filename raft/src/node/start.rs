@@ -70,6 +70,7 @@ impl Node {
                 samples: Mutex::default(),
                 disk: Mutex::default(),
                 quorum_seen_at: Mutex::default(),
+                read_confirmed_at: Mutex::default(),
                 removal_reported_since: Mutex::default(),
                 removed: AtomicBool::new(false),
                 lagging: AtomicBool::new(false),

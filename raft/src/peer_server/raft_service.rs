@@ -51,6 +51,10 @@ impl CallingMember {
         }
     }
 
+    fn record_leader_contact(&self) {
+        self.peers.progress().record_leader_contact(self.node_id);
+    }
+
     /// Fails if `vote` is for another node.
     pub(super) fn check_owns_vote(&self, vote: &Vote) -> Result<(), Status> {
         if vote.leader_id.voted_for == self.node_id {
@@ -137,6 +141,7 @@ fn accepted_requests(
             if !rpc.vote.committed {
                 return Err(Status::invalid_argument("only a leader may append entries"));
             }
+            caller.record_leader_contact();
             Ok(rpc)
         };
         let next = match inbound.message().await {
@@ -166,6 +171,7 @@ impl RaftService for Service {
         let raft = self.raft()?;
         let caller = self.caller(request.extensions())?;
         if self.handler.disk_stalled() {
+            caller.record_leader_contact();
             // Accepted entries would accumulate in memory, and the leader must not count this node.
             return Err(Status::unavailable("an fsync on this node is overdue"));
         }

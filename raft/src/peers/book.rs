@@ -4,6 +4,7 @@
 
 use std::{
     collections::HashMap,
+    net::IpAddr,
     sync::{Arc, Mutex},
 };
 
@@ -23,6 +24,8 @@ struct Hints {
     verified: Vec<String>,
     /// Addresses reported by other members.
     reported: Vec<String>,
+    /// This node's IP address on its latest connection to the member.
+    source_ip: Option<IpAddr>,
 }
 
 /// Returns whether `text` is a valid node name or address: 1 to [`NODE_ADDRESS_BYTES_MAX`]
@@ -40,10 +43,17 @@ fn put_first(addresses: &mut Vec<String>, address: &str) {
 }
 
 impl AddressBook {
-    /// Records a successful connection, so that `address` is tried first next time.
-    pub(super) fn reached(&self, key: &Bytes, address: &str) {
+    /// Records a successful connection from `source_ip`, so that `address` is tried first next time.
+    pub(super) fn reached(&self, key: &Bytes, address: &str, source_ip: Option<IpAddr>) {
         let mut book = lock(&self.0);
-        put_first(&mut book.entry(key.clone()).or_default().verified, address);
+        let hints = book.entry(key.clone()).or_default();
+        put_first(&mut hints.verified, address);
+        hints.source_ip = source_ip;
+    }
+
+    /// Returns this node's IP address on its latest connection to the holder of `key`.
+    pub(super) fn source_ip(&self, key: &Bytes) -> Option<IpAddr> {
+        lock(&self.0).get(key)?.source_ip
     }
 
     /// Records an address that the holder of `key` reported or was found at, and returns whether it
@@ -122,7 +132,7 @@ mod tests {
             ["new:1", "old:1", "heard:1"]
         );
         assert_eq!(book.last_verified(&KEY).as_deref(), Some("new:1"));
-        book.reached(&KEY, "old:1");
+        book.reached(&KEY, "old:1", None);
         assert_eq!(book.last_verified(&KEY).as_deref(), Some("old:1"));
         book.retain(|_| false);
         assert_eq!(book.candidates(&KEY, "listed:1"), ["listed:1"]);

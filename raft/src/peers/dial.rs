@@ -58,7 +58,8 @@ impl DialTarget {
             } => {
                 let addresses = book.candidates(public_key, listed);
                 let (stream, at) = connect_to_any(addresses, config).await?;
-                book.reached(public_key, &at);
+                let source = stream.get_ref().0.local_addr().ok();
+                book.reached(public_key, &at, source.map(|source| source.ip()));
                 Ok(stream)
             }
         }

@@ -94,6 +94,12 @@ impl Inbound {
         })
     }
 
+    /// Returns whether a key has an open connection.
+    pub(super) fn is_connected(&self, public_key: &Bytes) -> bool {
+        let connections = lock(&self.connections);
+        connections.values().any(|c| c.public_key == *public_key)
+    }
+
     /// Returns whether a member has connected from `network`.
     pub(crate) fn is_member_network(&self, network: ClientNetwork) -> bool {
         lock(&self.networks).values().any(|known| *known == network)

@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fmt, io,
+    net::IpAddr,
     sync::{Arc, Mutex},
 };
 
@@ -313,6 +314,17 @@ impl Peers {
                 "found a member at a new address"
             );
         }
+    }
+
+    /// Returns whether a member has a connection to this node's peer port.
+    pub(crate) fn is_connected_from(&self, id: NodeId) -> bool {
+        let member = self.member(id);
+        member.is_some_and(|member| self.shared.inbound.is_connected(&member.public_key))
+    }
+
+    /// Returns this node's IP address on its latest connection to a member.
+    pub(crate) fn source_ip_towards(&self, id: NodeId) -> Option<IpAddr> {
+        self.shared.book.source_ip(&self.member(id)?.public_key)
     }
 
     /// Records member addresses that another member reported.

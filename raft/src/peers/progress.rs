@@ -22,6 +22,8 @@ use crate::types::{LogId, NodeId, Vote};
 pub(crate) struct Progress {
     followers: Mutex<BTreeMap<NodeId, Follower>>,
     received: AtomicU64,
+    /// The sender and arrival time of the last heartbeat or append.
+    leader_contact: Mutex<Option<(NodeId, Instant)>>,
     overdue_purge: AtomicU64,
 }
 
@@ -46,6 +48,17 @@ impl Progress {
     /// Returns the log and snapshot bytes that have arrived at this node.
     pub fn received(&self) -> u64 {
         self.received.load(Ordering::Relaxed)
+    }
+
+    /// Records that a heartbeat or append from `leader` has reached this node.
+    pub fn record_leader_contact(&self, leader: NodeId) {
+        *lock(&self.leader_contact) = Some((leader, Instant::now()));
+    }
+
+    /// Returns how long ago `leader` last reached this node, unless another leader has since.
+    pub fn leader_silence(&self, leader: NodeId) -> Option<Duration> {
+        let (sender, at) = (*lock(&self.leader_contact))?;
+        (sender == leader).then(|| at.elapsed())
     }
 
     /// Forgets nodes that left the cluster.
