@@ -5,12 +5,13 @@ use std::{fmt, sync::Arc, time::Duration};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::{
-    call::{Client, Node, Settings, authorization},
+    call::{Client, Settings, authorization},
     error::Error,
     limits::{
         CONNECT_TIMEOUT_MS, DEADLINE_MS, KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS,
         READ_ATTEMPT_MS,
     },
+    node::Node,
     secret::Secret,
 };
 
@@ -161,7 +162,7 @@ impl Builder {
         let nodes = self
             .addresses
             .iter()
-            .map(|address| self.node(address))
+            .map(|address| self.node(address).map(Arc::new))
             .collect::<Result<Vec<_>, _>>()?;
         Ok(Client::new(
             nodes,
@@ -170,6 +171,7 @@ impl Builder {
                 deadline: self.deadline,
                 retry_window: self.retry_window,
                 read_attempt: self.read_attempt,
+                connect_timeout: self.connect_timeout,
                 request_id: self.record_request_ids.then(Arc::default),
                 wrapping: None,
             },
@@ -222,10 +224,10 @@ impl Builder {
                 .tls_config(self.tls_config()?)
                 .map_err(|error| invalid(&with_sources(&error)))?;
         }
-        Ok(Node {
-            address: address.trim_end_matches('/').to_owned(),
-            channel: endpoint.connect_lazy(),
-        })
+        Ok(Node::new(
+            address.trim_end_matches('/').to_owned(),
+            endpoint,
+        ))
     }
 
     fn tls_config(&self) -> Result<ClientTlsConfig, Error> {

@@ -24,9 +24,10 @@ use tonic::{
 use zeroize::Zeroizing;
 
 use crate::{
-    error::{Error, REQUEST_ID},
-    limits::ANSWER_BYTES_MAX,
-    retry::{Idempotency, backoff, may_retry},
+    error::{Error, ErrorKind, REQUEST_ID, was_never_sent},
+    limits::{ANSWER_BYTES_MAX, DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX},
+    node::Node,
+    retry::{Idempotency, backoff, is_node_unavailable, may_retry},
     secret::Secret,
     wrapping::Wrapping,
 };
@@ -35,20 +36,16 @@ use crate::{
 /// cannot forge calls.
 const REQUEST: &str = "x-vault-request";
 /// With the value "false", makes a node fail immediately instead of waiting for an active node.
+/// With "election", it waits only while it has a quorum.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
 
 /// A client for one Tenure cluster. Clones are cheap and share their connections.
 #[derive(Clone)]
 pub struct Client {
-    nodes: Arc<Vec<Node>>,
+    nodes: Arc<Vec<Arc<Node>>>,
     /// The index of the node that last responded.
     preferred: Arc<AtomicUsize>,
     pub(crate) settings: Settings,
-}
-
-pub(crate) struct Node {
-    pub(crate) address: String,
-    pub(crate) channel: Channel,
 }
 
 #[derive(Clone)]
@@ -57,6 +54,7 @@ pub(crate) struct Settings {
     pub(crate) deadline: Duration,
     pub(crate) retry_window: Option<Duration>,
     pub(crate) read_attempt: Duration,
+    pub(crate) connect_timeout: Duration,
     /// The request ID of the last response, if recording is enabled.
     pub(crate) request_id: Option<Arc<Mutex<Option<String>>>>,
     /// The response wrapping state, if wrapping is enabled.
@@ -73,7 +71,7 @@ pub(crate) enum Scope {
 }
 
 impl Client {
-    pub(crate) fn new(nodes: Vec<Node>, settings: Settings) -> Self {
+    pub(crate) fn new(nodes: Vec<Arc<Node>>, settings: Settings) -> Self {
         Self {
             nodes: Arc::new(nodes),
             preferred: Arc::new(AtomicUsize::new(0)),
@@ -89,11 +87,7 @@ impl Client {
     /// Returns a client for only the address at `index`, or `None` if the index is out of range.
     /// Use it for node-specific calls, such as checking each node's seal status.
     pub fn at(&self, index: usize) -> Option<Client> {
-        let node = self.nodes.get(index)?;
-        let node = Node {
-            address: node.address.clone(),
-            channel: node.channel.clone(),
-        };
+        let node = Arc::clone(self.nodes.get(index)?);
         Some(Self::new(vec![node], self.settings.clone()))
     }
 
@@ -182,7 +176,7 @@ impl Client {
             Scope::Cluster => (self.preferred.load(Ordering::Relaxed), self.nodes.len()),
             Scope::FirstNode => (0, 1),
         };
-        let mut attempt = 0;
+        let (mut attempt, mut resends) = (0, 0);
         let mut last_failure: Option<Error> = None;
         loop {
             let index = (first + attempt) % count;
@@ -201,7 +195,7 @@ impl Client {
                 Idempotency::Once => remaining,
             };
             let request = self.request(message.clone(), limit)?;
-            let error = match timeout(limit, send(node.channel.clone(), request)).await {
+            let error = match timeout(limit, send(node.channel(), request)).await {
                 Ok(Ok(response)) => {
                     if scope == Scope::Cluster {
                         self.preferred.store(index, Ordering::Relaxed);
@@ -213,6 +207,11 @@ impl Client {
                         return Err(Error::wrapped());
                     }
                     return Ok(response.into_inner());
+                }
+                // The node was closing the connection. The channel now opens a new one.
+                Ok(Err(status)) if resends < RESENDS_MAX && was_never_sent(&status) => {
+                    resends += 1;
+                    continue;
                 }
                 Ok(Err(status)) => Error::from_status(&status, &node.address),
                 Err(_) => Error::deadline(limit, &node.address),
@@ -245,11 +244,28 @@ impl Client {
     /// Moves to the next address if the preferred one is where `error` occurred. Several tasks that
     /// fail on one node thus move once, instead of rotating back to it.
     pub(crate) fn avoid(&self, error: &Error) {
+        self.redial_after(error);
         let next = |index: usize| {
             let address = self.nodes.get(index)?.address.as_str();
             (Some(address) == error.address()).then(|| (index + 1) % self.nodes.len())
         };
         let _ = (self.preferred).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+    }
+
+    /// Replaces the connection on which `error` occurred, if a new one may reach a better node.
+    fn redial_after(&self, error: &Error) {
+        let min_age = if error.kind() == ErrorKind::Deadline {
+            // A short deadline must not abort every attempt to connect.
+            self.settings.connect_timeout
+        } else if self.nodes.len() == 1 && is_node_unavailable(error) {
+            Duration::from_millis(REDIAL_AGE_MS_MIN)
+        } else {
+            return;
+        };
+        let mut nodes = self.nodes.iter();
+        if let Some(node) = nodes.find(|node| Some(node.address.as_str()) == error.address()) {
+            node.redial(min_age);
+        }
     }
 
     /// Makes the next call or stream start at the next address.
@@ -273,7 +289,7 @@ impl Client {
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
         let stream_metadata = StreamMetadata(self.settings.token.clone(), metadata);
-        match timeout(limit, open(node.channel.clone(), stream_metadata)).await {
+        match timeout(limit, open(node.channel(), stream_metadata)).await {
             Ok(Ok(response)) => Ok((response.into_inner(), node.address.clone())),
             Ok(Err(status)) => Err(Error::from_status(&status, &node.address)),
             Err(_) => Err(Error::deadline(limit, &node.address)),
@@ -297,11 +313,15 @@ impl Client {
     }
 
     /// Adds the metadata that every call carries. By default a node waits for an active node, but
-    /// it may itself be partitioned, so a client with several addresses asks it to fail fast.
+    /// it may itself be partitioned, so a client with several addresses asks it to fail fast. A
+    /// client that keeps retrying at one address asks it to wait only through an election.
     fn add_common_metadata(&self, metadata: &mut MetadataMap) {
         metadata.insert(REQUEST, MetadataValue::from_static("true"));
+        let window = self.settings.retry_window;
         if self.nodes.len() > 1 {
             metadata.insert(WAIT_FOR_READY, MetadataValue::from_static("false"));
+        } else if window.is_none_or(|window| window >= Duration::from_millis(DEADLINE_MS)) {
+            metadata.insert(WAIT_FOR_READY, MetadataValue::from_static("election"));
         }
     }
 

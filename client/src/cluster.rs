@@ -70,6 +70,7 @@ impl Client {
 
     /// Joins the node at the first address to the cluster of these peers, and returns its new node
     /// ID. Without a join token, returns `None`, and the join waits for the unseal key shares.
+    /// Each peer is a peer address (`host:port`) or an API URL.
     pub async fn join(
         &self,
         peer_addresses: &[String],

@@ -274,11 +274,34 @@ fn transport_failure(status: &Status) -> Option<(ErrorKind, Code, Applied)> {
     local
 }
 
-/// Returns whether hyper cancelled the request because the connection closed before it was sent.
+/// Returns whether a call failed only because its connection was closing, before the server could
+/// start it.
+pub(crate) fn was_never_sent(status: &Status) -> bool {
+    causes(status).any(never_sent)
+}
+
+/// Returns whether a call was turned away by the server's GOAWAY.
+pub(crate) fn met_go_away(status: &Status) -> bool {
+    causes(status).any(is_go_away)
+}
+
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
+    std::iter::successors(status.source(), |&error| error.source())
+}
+
+/// Returns whether hyper cancelled the request because the connection closed before it was sent, or
+/// the server did not accept its stream.
 fn never_sent(error: &(dyn StdError + 'static)) -> bool {
-    error
-        .downcast_ref::<hyper::Error>()
-        .is_some_and(hyper::Error::is_canceled)
+    let hyper = error.downcast_ref::<hyper::Error>();
+    hyper.is_some_and(hyper::Error::is_canceled) || is_go_away(error)
+}
+
+/// A graceful GOAWAY fails only streams that the server does not process, or whose body was never
+/// sent.
+fn is_go_away(error: &(dyn StdError + 'static)) -> bool {
+    error.downcast_ref::<h2::Error>().is_some_and(|error| {
+        error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+    })
 }
 
 /// Joins an error's causes into one line, because tonic's own message is only "transport error".

@@ -138,12 +138,7 @@ impl KeepAlive {
                 return Err(error);
             }
             self.client.avoid(&error);
-            let next = Instant::now()
-                + if failures == 0 {
-                    Duration::ZERO
-                } else {
-                    backoff(failures - 1)
-                };
+            let next = Instant::now() + backoff(failures);
             failures += 1;
             if next >= last_start {
                 return Err(error);

@@ -1,7 +1,8 @@
 //! The Rust SDK for Tenure.
 //!
 //! A [`Client`] takes several node addresses. It sends each call to the node that last responded,
-//! and fails over to the next one if that node is down. Every call returns within its deadline. A
+//! and fails over to the next one if that node is down. A single address may be a load
+//! balancer: the client reconnects when the node behind it cannot serve. Every call returns within its deadline. A
 //! call that may already have been applied is never resent, unless it is read-only or has a request
 //! ID.
 //!
@@ -96,6 +97,7 @@ mod keys;
 mod leases;
 mod limits;
 mod mounts;
+mod node;
 mod policies;
 mod quotas;
 mod relay;

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Version, header};
+use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, Version, header};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full};
 use prost::bytes::{Bytes, BytesMut};
@@ -21,7 +21,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
     call::{Client, Scope},
-    error::{APPLIED, DOMAIN, Error},
+    error::{APPLIED, DOMAIN, Error, met_go_away},
     limits::{RELAY_ATTEMPT_MS, RELAY_BYTES_MAX, SNAPSHOT_DEADLINE_MS},
     retry::Idempotency,
 };
@@ -234,7 +234,20 @@ async fn exchange(mut channel: Channel, request: Request<Body>) -> Result<Respon
     let failed = |error: tonic::transport::Error| Status::from_error(Box::new(error));
     let ready = poll_fn(|cx| Service::<Request<Body>>::poll_ready(&mut channel, cx));
     ready.await.map_err(failed)?;
-    channel.call(request).await.map_err(failed)
+    let needs_body = matches!(
+        *request.method(),
+        Method::POST | Method::PUT | Method::PATCH
+    ) && !request.body().is_end_stream();
+    channel
+        .call(request)
+        .await
+        .map_err(|error| match failed(error) {
+            // Its headers may have been sent, and they are enough to start this request.
+            status if !needs_body && met_go_away(&status) => {
+                Status::unavailable("the connection was closed while the request was being sent")
+            }
+            status => status,
+        })
 }
 
 /// Buffers a response, up to [`RELAY_BYTES_MAX`].

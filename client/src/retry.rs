@@ -53,6 +53,19 @@ pub(crate) fn may_retry(effect: Idempotency, error: &Error) -> bool {
     }
 }
 
+/// Returns whether a node responded that it cannot serve any call at the moment. A relayed HTTP
+/// error has no reason of its own.
+pub(crate) fn is_node_unavailable(error: &Error) -> bool {
+    let reasons = [
+        "SEALED",
+        "NOT_INITIALIZED",
+        "STOPPING",
+        "NO_ACTIVE_NODE",
+        "HTTP",
+    ];
+    error.code() == Code::Unavailable && error.reason().is_some_and(|one| reasons.contains(&one))
+}
+
 /// Returns the backoff after the zero-based `round` over all addresses. It doubles each round, and
 /// half of it is random, so that clients that failed together do not retry together.
 pub(crate) fn backoff(round: u32) -> Duration {

@@ -69,12 +69,9 @@ impl Watch {
                 return Err(error);
             }
             self.client.avoid(&error);
-            let wait = match failures {
-                0 => Duration::ZERO,
-                round => backoff(round - 1),
-            };
+            // A node closes all its streams at once, so even the first retry has jitter.
+            let next = Instant::now() + backoff(failures);
             failures += 1;
-            let next = Instant::now() + wait;
             if next >= last_start {
                 return Err(error);
             }
