@@ -54,6 +54,8 @@ pub const SHORT_RESPONSE_BYTES: usize = 64 << 10;
 pub const SHORT_RESPONSES_RESERVE_BYTES: usize = 32 << 20;
 /// Maximum number of concurrent health checks, counted separately from other requests.
 pub const HEALTH_CALLS_MAX: usize = 1_024;
+/// Number of health watches that every connection may have, whatever other connections hold.
+pub const HEALTH_WATCHES_PER_CONNECTION: usize = 4;
 /// Maximum length of an error message. It is sent twice in headers, encoding can triple its size,
 /// and many clients limit headers to 8 KiB.
 pub const ERROR_MESSAGE_BYTES_MAX: usize = 1_536;
@@ -77,6 +79,10 @@ pub const CONNECTION_AGE_MS_MAX: u64 = 3_600_000;
 pub const CONNECTION_AGE_GRACE_MS: u64 = 60_000;
 /// Time that in-flight calls have to finish on shutdown before their connections are closed.
 pub const DRAIN_MS_MAX: u64 = 10_000;
+/// Time that a connection which is still opening at shutdown has to deliver its first request.
+pub const OPENING_GRACE_MS: u64 = 500;
+/// Time after which a node that sheds its clients closes connections that get no response.
+pub const SHED_IDLE_MS: u64 = 1_000;
 /// Interval of HTTP/2 keep-alive pings on a silent connection.
 pub const HTTP2_PING_INTERVAL_MS: u64 = 30_000;
 /// Timeout of an HTTP/2 keep-alive ping.

@@ -61,7 +61,7 @@ pub const STREAM_QUEUE_MESSAGES: usize = 2;
 pub const STREAM_SEND_MS_MAX: u64 = 10_000;
 /// Interval at which an idle stream checks its token, and so the longest it outlives the token.
 pub const STREAM_CHECK_MS: u64 = 250;
-/// A stream is closed once its node has had no quorum for this long, so that the client fails over.
+/// Timeout for confirming with the leader that a stream's token has become invalid.
 pub const STREAM_LEADERLESS_MS_MAX: u64 = 2_000;
 /// Timeout for processing one keep-alive message.
 pub const KEEP_ALIVE_MESSAGE_MS_MAX: u64 = 10_000;
@@ -104,7 +104,13 @@ pub const RATE_CLIENTS_SHARDS: usize = 64;
 /// Number of windows, per rate limit and shard, shared by clients that get no slot.
 pub const RATE_SHARED_WINDOWS: usize = 16;
 
-/// Maximum number of health Watch streams, across all listeners.
+/// A node that has been unable to serve for this long sheds its clients.
+pub const SHED_AFTER_MS: u64 = 3_000;
+/// The part of [`SHED_AFTER_MS`] that remains once a lost quorum or a stall is detected, which takes
+/// at least 2.5 seconds.
+pub const SHED_AFTER_STALL_MS: u64 = 500;
+
+/// Maximum number of health Watch streams beyond each connection's own, across all listeners.
 pub const HEALTH_WATCHES_MAX: usize = 256;
 /// Timeout for the disk health probe.
 pub const DISK_PROBE_MS_MAX: u64 = 2_000;
@@ -340,7 +346,10 @@ mod tests {
             ("Unread response bytes", bytes(RESPONSE_BYTES_MAX)),
             ("Watch and KeepAlive streams", count(STREAMS_MAX)),
             ("Tokens named by watches", count(WATCH_TOKENS_ALL_MAX)),
-            ("Health watches", count(HEALTH_WATCHES_MAX)),
+            (
+                "Health watches beyond four per connection",
+                count(HEALTH_WATCHES_MAX),
+            ),
             ("Key shares waiting for a cluster", count(EARLY_SHARES_MAX)),
             ("Peer port handshakes", count(PEER_HANDSHAKES_MAX)),
             (

@@ -1,6 +1,11 @@
 //! Failover when the active node is killed, paused, terminated or steps down, and when standbys
 //! die. No acknowledged write is lost, and no revoked token becomes valid again.
 
+mod members;
+mod service;
+mod shedding;
+mod single_address;
+
 use std::time::{Duration, Instant};
 
 use tenure_client::{Applied, Client, Health, Secret};

@@ -12,6 +12,7 @@ use serde_json::Value;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
+use tokio_rustls::TlsConnector;
 
 use crate::text;
 
@@ -28,6 +29,10 @@ pub struct Http {
     stream: Box<dyn Stream>,
     token: Option<String>,
     buffered: Vec<u8>,
+    /// The server's address and TLS settings, if the client can reconnect.
+    server: Option<(SocketAddr, Option<TlsConnector>)>,
+    /// Whether the last response said that the node is closing the connection.
+    is_closing: bool,
 }
 
 /// An HTTP response. `head` holds the status line and headers in lower case.
@@ -110,19 +115,25 @@ impl Http {
             .with_no_client_auth();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let name = ServerName::IpAddress(address.ip().into());
-        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+        let connector = TlsConnector::from(Arc::new(config));
         let tls = connector.connect(name, tcp).await.map_err(text)?;
         let protocol = tls.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
         if protocol.as_deref() != Some(b"http/1.1") {
             return Err(format!("ALPN chose {protocol:?}"));
         }
-        Ok(Self::from_stream(tls, token))
+        Ok(Self {
+            server: Some((address, Some(connector))),
+            ..Self::from_stream(tls, token)
+        })
     }
 
     /// Connects without TLS.
     pub async fn plain(address: SocketAddr, token: &str) -> Outcome<Self> {
         let tcp = TcpStream::connect(address).await.map_err(text)?;
-        Ok(Self::from_stream(tcp, token))
+        Ok(Self {
+            server: Some((address, None)),
+            ..Self::from_stream(tcp, token)
+        })
     }
 
     /// Connects to a Unix socket.
@@ -136,7 +147,25 @@ impl Http {
             stream: Box::new(stream),
             token: (!token.is_empty()).then(|| token.to_owned()),
             buffered: Vec::new(),
+            server: None,
+            is_closing: false,
         }
+    }
+
+    /// Replaces the connection. A node closes it a second after it is sealed or loses its quorum.
+    pub async fn reconnect(&mut self) -> Outcome<()> {
+        let (address, connector) = self.server.clone().ok_or("the client cannot reconnect")?;
+        let tcp = TcpStream::connect(address).await.map_err(text)?;
+        self.stream = match connector {
+            Some(connector) => {
+                let name = ServerName::IpAddress(address.ip().into());
+                Box::new(connector.connect(name, tcp).await.map_err(text)?)
+            }
+            None => Box::new(tcp),
+        };
+        self.buffered.clear();
+        self.is_closing = false;
+        Ok(())
     }
 
     /// Sets the token for later requests. An empty string sends none.
@@ -163,6 +192,9 @@ impl Http {
         headers: &str,
         body: &str,
     ) -> Outcome<HttpResponse> {
+        if self.is_closing {
+            self.reconnect().await?;
+        }
         let length = match body {
             "" => String::new(),
             body => format!("content-length: {}\r\n", body.len()),
@@ -236,6 +268,7 @@ impl Http {
             self.fill_buffer().await?;
         };
         let head = String::from_utf8(head).map_err(text)?.to_lowercase();
+        self.is_closing = head.contains("\r\nconnection: close\r\n");
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         let status = status.ok_or_else(|| format!("no status: {head}"))?;
         let length = head

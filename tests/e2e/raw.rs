@@ -39,8 +39,30 @@ pub async fn call_with(
     token: Option<&str>,
     metadata: MetadataMap,
 ) -> Result<Response<Bytes>, Status> {
+    let message = message.into();
+    match call_once(channel, path, message.clone(), token, metadata.clone()).await {
+        // Like other gRPC libraries, resend a call that met the GOAWAY of a sealed node.
+        Err(status) if met_go_away(&status) => {
+            call_once(channel, path, message, token, metadata).await
+        }
+        result => result,
+    }
+}
+
+fn met_go_away(status: &Status) -> bool {
+    let cause = format!("{:?}", std::error::Error::source(status));
+    cause.contains("Canceled") || cause.contains("GoAway(b\"\", NO_ERROR, Remote)")
+}
+
+async fn call_once(
+    channel: &Channel,
+    path: &str,
+    message: Bytes,
+    token: Option<&str>,
+    metadata: MetadataMap,
+) -> Result<Response<Bytes>, Status> {
     let mut client = tonic::client::Grpc::new(channel.clone());
-    let mut request = Request::from_parts(metadata, Extensions::new(), message.into());
+    let mut request = Request::from_parts(metadata, Extensions::new(), message);
     request.set_timeout(std::time::Duration::from_secs(10));
     if let Some(token) = token {
         let value = format!("Bearer {token}").parse();

@@ -21,10 +21,11 @@ use tower::Service;
 
 use super::conn::{self, Activity, CloseReason, ConnInfo};
 use super::proxy;
+use super::shedding::Shedding;
 use super::socket::{Socket, Stream};
 use super::tls::TlsReload;
 use crate::config::{ProxyProtocol, ProxyTrust};
-use crate::limits::{ACCEPT_BACKOFF_MS, EdgeLimits};
+use crate::limits::{ACCEPT_BACKOFF_MS, EdgeLimits, OPENING_GRACE_MS};
 use crate::telemetry::ListenerMetrics;
 
 /// The minimum interval between warnings that the listener is full.
@@ -43,6 +44,7 @@ pub(super) struct Acceptor<S> {
     pub tls: Option<TlsReload>,
     pub limits: EdgeLimits,
     pub proxies: ProxyTrust,
+    pub shedding: Shedding,
     pub service: S,
     pub metrics: ListenerMetrics,
 }
@@ -55,7 +57,9 @@ struct Shared<S> {
     limiter: FairLimiter<ClientNetwork>,
     service: S,
     metrics: ListenerMetrics,
-    stop: CancellationToken,
+    shedding: Shedding,
+    /// Cancelled once the listener has stopped accepting.
+    draining: CancellationToken,
     force_close: CancellationToken,
     force_closed_count: AtomicUsize,
 }
@@ -76,6 +80,7 @@ where
             tls,
             limits,
             proxies,
+            shedding,
             service,
             metrics,
         } = self;
@@ -95,7 +100,8 @@ where
             limiter,
             service,
             metrics,
-            stop,
+            shedding,
+            draining: CancellationToken::new(),
             force_close,
             force_closed_count,
         });
@@ -103,12 +109,12 @@ where
         let watcher = shared
             .tls
             .clone()
-            .map(|tls| tokio::spawn(tls.watch(shared.stop.clone())));
+            .map(|tls| tokio::spawn(tls.watch(stop.clone())));
         let mut warned: Option<Instant> = None;
         loop {
             let accepted = tokio::select! {
                 biased;
-                () = shared.stop.cancelled() => break,
+                () = stop.cancelled() => break,
                 accepted = socket.accept() => accepted,
             };
             let (stream, remote) = match accepted {
@@ -144,8 +150,10 @@ where
                 shared.connection(stream, remote, activity, slot).await;
             });
         }
-        // From here on, the kernel refuses new connections.
+        // Close the socket before any GOAWAY is sent. A client that reconnects is then refused,
+        // which it can retry, instead of being reset after it has sent a request.
         drop(socket);
+        shared.draining.cancel();
         connections.close();
         if tokio::time::timeout(drain_max, connections.wait())
             .await
@@ -268,15 +276,21 @@ where
         self.record_close(reason);
     }
 
-    /// Runs a step that precedes HTTP, with the handshake timeout. Returns `None` if the listener
-    /// stops or the connection is preempted.
+    /// Runs a step that precedes HTTP, with the handshake timeout. Returns `None` if the
+    /// connection is preempted, or if the listener stops and the step does not finish soon.
     async fn with_handshake_timeout<T>(
         &self,
         activity: &Activity,
         step: impl Future<Output = std::io::Result<T>>,
     ) -> std::io::Result<Option<T>> {
+        // The client may have finished its side of the handshake, and sent a request.
+        let stopped = async {
+            self.draining.cancelled().await;
+            tokio::time::sleep(Duration::from_millis(OPENING_GRACE_MS)).await;
+        };
         tokio::select! {
-            () = self.stop.cancelled() => Ok(None),
+            () = stopped => Ok(None),
+            () = self.force_close.cancelled() => Ok(None),
             () = activity.preempted() => {
                 self.metrics.preempted();
                 Ok(None)
@@ -298,7 +312,8 @@ where
             info,
             service,
             &self.limits,
-            &self.stop,
+            self.shedding.clone(),
+            &self.draining,
             &self.force_close,
         )
         .await

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::{FutureExt, TryFutureExt};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -19,12 +20,14 @@ use hyper_util::service::TowerToHyperService;
 use rustls_pki_types::CertificateDer;
 use tenure_admission::{Preemptible, PreemptionPriority};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::transport::server::TcpConnectInfo;
 use tower::{Service, ServiceExt};
 
+use super::shedding::{ConnectionShedder, Shedding};
 use crate::limits::{self, EdgeLimits};
 
 /// The length of the HTTP/2 connection preface.
@@ -60,10 +63,23 @@ impl ConnInfo {
         self.activity.authenticated.store(true, Ordering::Relaxed);
     }
 
+    /// Takes one of the connection's own health watch slots, or returns `None` if all are taken.
+    pub fn try_acquire_health_watch(&self) -> Option<HealthWatchSlot> {
+        let slots = Arc::clone(&self.activity.health_watches);
+        let _permit = slots.try_acquire_owned().ok()?;
+        Some(HealthWatchSlot { _permit })
+    }
+
     /// Returns the connection as the preemptible holder of its calls' slots.
     pub(super) fn holder(&self) -> Arc<Activity> {
         Arc::clone(&self.activity)
     }
+}
+
+/// One of a connection's health watch slots, released on drop.
+#[derive(Debug)]
+pub struct HealthWatchSlot {
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Tracks a connection's activity, for timeouts and preemption.
@@ -71,12 +87,14 @@ impl ConnInfo {
 pub(super) struct Activity {
     since: Instant,
     bytes_read: AtomicU64,
-    called: AtomicBool,
+    /// Cancelled by the first request.
+    called: CancellationToken,
     open_calls: AtomicUsize,
     last_call_ended_ms: AtomicU64,
     /// Whether a request has presented a valid token.
     authenticated: AtomicBool,
     preemption: CancellationToken,
+    health_watches: Arc<Semaphore>,
 }
 
 /// Preemption order: idle unauthenticated connections first, then busy unauthenticated ones, then
@@ -102,11 +120,12 @@ impl Activity {
         Self {
             since,
             bytes_read: AtomicU64::new(0),
-            called: AtomicBool::new(false),
+            called: CancellationToken::new(),
             open_calls: AtomicUsize::new(0),
             last_call_ended_ms: AtomicU64::new(0),
             authenticated: AtomicBool::new(false),
             preemption: CancellationToken::new(),
+            health_watches: Arc::new(Semaphore::new(limits::HEALTH_WATCHES_PER_CONNECTION)),
         }
     }
 
@@ -115,13 +134,20 @@ impl Activity {
         self.preemption.cancelled().await;
     }
 
+    /// Waits briefly for the first request of a new connection. A graceful shutdown before that
+    /// would drop a request that is already on its way.
+    async fn opened(&self, since: Instant) {
+        let deadline = since + Duration::from_millis(limits::OPENING_GRACE_MS);
+        let _ = tokio::time::timeout_at(deadline, self.called.cancelled()).await;
+    }
+
     fn is_authenticated(&self) -> bool {
         self.authenticated.load(Ordering::Relaxed)
     }
 
     /// Counts a call as open until the guard is dropped.
     pub(super) fn begin(self: &Arc<Self>) -> OpenCall {
-        self.called.store(true, Ordering::Relaxed);
+        self.called.cancel();
         self.open_calls.fetch_add(1, Ordering::Relaxed);
         OpenCall(self.clone())
     }
@@ -129,8 +155,7 @@ impl Activity {
     /// Returns whether neither a full HTTP/2 preface nor a request has arrived. Both are checked,
     /// because an HTTP/1.1 request can be shorter than the preface.
     fn is_silent(&self) -> bool {
-        self.bytes_read.load(Ordering::Relaxed) < PREFACE_BYTES
-            && !self.called.load(Ordering::Relaxed)
+        self.bytes_read.load(Ordering::Relaxed) < PREFACE_BYTES && !self.called.is_cancelled()
     }
 
     fn idle_since(&self) -> Option<Instant> {
@@ -259,6 +284,7 @@ pub(super) async fn serve<IO, S>(
     info: ConnInfo,
     service: S,
     limits: &EdgeLimits,
+    shedding: Shedding,
     stop: &CancellationToken,
     force_close: &CancellationToken,
 ) -> CloseReason
@@ -274,22 +300,16 @@ where
     let opened = Instant::now();
     let preface_deadline = opened + limits.handshake_max;
     let max_age_at = opened + jittered(limits.connection_age_max, info.remote);
-    let tcp = TcpConnectInfo {
-        local_addr: info.local,
-        remote_addr: info.remote,
-    };
-    let service = service.map_request(move |request: Request<Incoming>| {
-        let mut request = request.map(Body::new);
-        request.extensions_mut().insert(tcp.clone());
-        request.extensions_mut().insert(info.clone());
-        request
-    });
+    let shedder = Arc::new(ConnectionShedder::new(shedding));
+    let shed_delay = jittered(Duration::from_millis(limits::SHED_IDLE_MS), info.remote);
+    let mut shed = pin!(shedder.due(shed_delay).fuse());
+    let mut stopped = pin!(stop.cancelled().then(|()| activity.opened(opened)).fuse());
+    let service = for_connection(service, info, Arc::clone(&shedder));
     let builder = http_builder(limits);
     let io = TokioIo::new(CountingIo::new(io, activity.clone()));
     let mut connection = pin!(builder.serve_connection(io, TowerToHyperService::new(service)));
     // Set when a graceful shutdown starts: the time at which to close forcibly.
     let mut force_close_at: Option<Instant> = None;
-    let mut stopping = false;
     loop {
         let check_at = force_close_at
             .unwrap_or_else(|| next_check(&activity, limits, preface_deadline, max_age_at));
@@ -310,8 +330,9 @@ where
                 connection.as_mut().graceful_shutdown();
                 force_close_at = Some(Instant::now() + IDLE_GRACE);
             }
-            () = stop.cancelled(), if !stopping => {
-                stopping = true;
+            // Calls in progress are not interrupted: the idle and age limits still apply.
+            () = &mut shed => connection.as_mut().graceful_shutdown(),
+            () = &mut stopped => {
                 connection.as_mut().graceful_shutdown();
                 // The listener's drain timeout normally fires first; this is a fallback.
                 force_close_at = Some(Instant::now() + limits.drain_max + IDLE_GRACE);
@@ -335,6 +356,36 @@ where
             }
         }
     }
+}
+
+/// Wraps `service` for one connection, whose information is added to each request.
+fn for_connection<S>(
+    service: S,
+    info: ConnInfo,
+    shedder: Arc<ConnectionShedder>,
+) -> impl Service<Request<Incoming>, Response = Response<Body>, Error = Infallible, Future: Send>
++ Clone
++ Send
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send,
+    S::Future: Send,
+{
+    let tcp = TcpConnectInfo {
+        local_addr: info.local,
+        remote_addr: info.remote,
+    };
+    tower::service_fn(move |request: Request<Incoming>| {
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(tcp.clone());
+        request.extensions_mut().insert(info.clone());
+        shedder.on_request(&request);
+        let (shedder, version) = (Arc::clone(&shedder), request.version());
+        let response = service.clone().oneshot(request);
+        response.map_ok(move |mut response| {
+            shedder.on_response(version, &mut response);
+            response
+        })
+    })
 }
 
 /// Returns the next time at which a timeout may fire.

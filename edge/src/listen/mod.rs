@@ -7,6 +7,7 @@ mod layers;
 mod methods;
 mod protocol;
 pub mod proxy;
+mod shedding;
 mod socket;
 mod stack;
 mod status;
@@ -18,13 +19,14 @@ use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 pub use accept::DrainOutcome;
-pub use conn::ConnInfo;
+pub use conn::{ConnInfo, HealthWatchSlot};
 pub use layers::{
     BodyBudget, BoxedService, Deadline, Edge, OperatorMatcher, RequestId, Reservation,
     ResponseBudget,
 };
 pub use methods::Methods;
 pub use protocol::{Protocol, is_upload};
+pub use shedding::Shedding;
 pub use status::{APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details};
 pub use tls::{CertificateValidity, TlsError, TlsReload};
 
@@ -62,6 +64,7 @@ pub struct ClientListener {
     tls: Option<TlsReload>,
     limits: EdgeLimits,
     proxies: ProxyTrust,
+    shedding: Shedding,
 }
 
 impl ClientListener {
@@ -93,7 +96,14 @@ impl ClientListener {
             tls,
             limits: config.limits.clone(),
             proxies: config.proxies.clone(),
+            shedding: Shedding::default(),
         })
+    }
+
+    /// Makes the listener shed its clients when `shedding` says so.
+    #[must_use]
+    pub fn with_shedding(self, shedding: Shedding) -> Self {
+        Self { shedding, ..self }
     }
 
     /// Returns the bound address, with the actual port.
@@ -110,6 +120,7 @@ impl ClientListener {
             tls: self.tls.clone(),
             limits,
             proxies: self.proxies.clone(),
+            shedding: self.shedding.clone(),
         })
     }
 
@@ -155,6 +166,7 @@ pub fn serve_clients(
         tls: listener.tls,
         limits: listener.limits,
         proxies: listener.proxies,
+        shedding: listener.shedding,
         metrics: edge.metrics.listener("client"),
     };
     Box::pin(acceptor.run(stop))
@@ -196,6 +208,7 @@ pub fn serve_health(
         tls: None,
         limits,
         proxies: ProxyTrust::default(),
+        shedding: Shedding::default(),
         metrics: edge.metrics.listener("health"),
     };
     Box::pin(acceptor.run(stop))

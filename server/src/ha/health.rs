@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-use futures_util::Stream;
-use tenure_admission::{ClientNetwork, FairLimiter, PreemptionSignal, Slot, SlotClass, SlotLimits};
+use futures_util::{Stream, future::Either};
+use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tenure_edge::limits::HEALTH_REQUEST_BYTES_MAX;
-use tenure_edge::listen::{Applied, error_status};
+use tenure_edge::listen::{Applied, ConnInfo, HealthWatchSlot, error_status};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -122,6 +122,9 @@ impl DiskMonitor {
     }
 }
 
+/// A watch's slot: one of its connection's own, or one that all connections share.
+type WatchSlot = Either<HealthWatchSlot, Slot<ClientNetwork>>;
+
 /// The health service. Clones share the disk probe and the limit on watches.
 #[derive(Clone)]
 pub struct HealthService {
@@ -174,12 +177,23 @@ impl HealthService {
         }
     }
 
+    /// Admits a watch. None is ever evicted, because its client would return at once and evict
+    /// another.
+    fn admit_watch<T>(&self, request: &Request<T>) -> Option<WatchSlot> {
+        let connection = request.extensions().get::<ConnInfo>();
+        if let Some(own) = connection.and_then(ConnInfo::try_acquire_health_watch) {
+            return Some(Either::Left(own));
+        }
+        let network = ClientNetwork::from_address(request.remote_addr().map(|client| client.ip()));
+        let shared = self.watches.acquire(network, SlotClass::Common);
+        shared.ok().map(Either::Right)
+    }
+
     async fn watch_loop(
         mut self,
         service: String,
         out: mpsc::Sender<Result<HealthCheckResponse, Status>>,
-        signal: Arc<PreemptionSignal>,
-        _slot: Slot<ClientNetwork>,
+        _slot: WatchSlot,
     ) {
         let mut last_sent: Option<ServingStatus> = None;
         loop {
@@ -211,8 +225,6 @@ impl HealthService {
                 () = stop.cancelled() => {}
                 () = changed => {}
                 () = out.closed() => return,
-                // Evicted. The watcher reconnects, which is cheaper than keeping every watch open.
-                () = signal.preempted() => return,
             }
         }
     }
@@ -258,13 +270,8 @@ impl Health for HealthService {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let network = ClientNetwork::from_address(request.remote_addr().map(|client| client.ip()));
-        let signal = Arc::new(PreemptionSignal::default());
-        let Ok(slot) = self
-            .watches
-            .acquire_preemptible(network, SlotClass::Common, signal.clone())
-        else {
-            let message = "too many health watches";
+        let Some(slot) = self.admit_watch(&request) else {
+            let message = "too many health watches on this connection";
             return Err(error_status(
                 Code::ResourceExhausted,
                 "TOO_MANY_WATCHES",
@@ -275,7 +282,7 @@ impl Health for HealthService {
         let (out, stream) = mpsc::channel(1);
         tokio::spawn(
             self.clone()
-                .watch_loop(request.into_inner().service, out, signal, slot),
+                .watch_loop(request.into_inner().service, out, slot),
         );
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }

@@ -4,7 +4,9 @@
 pub mod health;
 pub mod leadership;
 mod observe;
+mod readiness;
 pub mod registration;
 pub mod versions;
 
 pub use observe::{MONITOR_INTERVAL, monitor_node};
+pub use readiness::Readiness;

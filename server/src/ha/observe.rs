@@ -4,12 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_raft::node::{DiskSpace, Node, NodeStatus, QUORUM_SILENCE_MAX, Quorum};
-use tokio::{
-    sync::watch,
-    time::{Instant, interval},
-};
+use tokio::time::{Instant, interval};
 
-use super::health::HealthState;
+use super::readiness::Readiness;
 use crate::{
     expiration::expiration_hold,
     instance::Instance,
@@ -37,7 +34,7 @@ const REPLICATION_LAG: &str = "replication_lag";
 const MEMBER_LOST_DATA: &str = "member_lost_data";
 
 /// Monitors the node until the task is cancelled.
-pub async fn monitor_node(instance: Arc<Instance>, state: watch::Sender<HealthState>) {
+pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
     let node = &instance.state.node;
     let mut ticks = interval(MONITOR_INTERVAL);
     let mut quorum_seen = Instant::now();
@@ -49,16 +46,7 @@ pub async fn monitor_node(instance: Arc<Instance>, state: watch::Sender<HealthSt
         let quorum = node.quorum();
         let is_audited = instance.audit.report_problems(&instance.problems);
         audit_watchdog.check(is_audited || !active, node);
-        // The node stays ready during an election, because requests wait for the next leader.
-        let ready = unsealed
-            && quorum == Quorum::Held
-            && is_audited
-            && !node.is_disk_stalled()
-            && !node.is_lagging();
-        state.send_if_modified(|previous| {
-            let now = HealthState { ready, active };
-            std::mem::replace(previous, now) != now
-        });
+        readiness.update(is_audited);
         // A newly unsealed node gets time to find its leader.
         if quorum == Quorum::Held || !unsealed {
             quorum_seen = Instant::now();
@@ -121,8 +109,8 @@ fn report_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
     if is_lost {
         problems.set(
             NO_QUORUM,
-            "no quorum: too many members are down, or this node is partitioned from them. \
-             This node cannot serve reads or writes until quorum is restored",
+            "no quorum: too many members are down, or this node is partitioned from them in \
+             either direction. This node cannot serve reads or writes until quorum is restored",
         );
     } else {
         problems.clear(NO_QUORUM);

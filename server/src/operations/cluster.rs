@@ -3,12 +3,13 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use futures_util::future::try_join_all;
 use tenure_core::{
     state::RunVersions,
     token::{Administer, Permit},
     types::UnixMillis,
 };
-use tenure_edge::listen::Applied;
+use tenure_edge::{config::ApiUrl, listen::Applied};
 use tenure_proto::v1;
 use tenure_raft::node::{HandOverError, JoinCredential, JoinError, RemoveError};
 use tonic::Code;
@@ -41,20 +42,30 @@ impl UnauthenticatedCall for v1::JoinRequest {
         _remote: Option<SocketAddr>,
     ) -> Result<v1::JoinResponse, Error> {
         let node = &instance.state.node;
-        let addresses = match self.leader_api_address.as_str() {
-            "" => std::mem::take(&mut self.peer_addresses),
-            _ if node.is_initialized() => return Err((&JoinError::Initialized).into()),
-            leader => vec![seal::resolve_peer_address(leader).await?],
+        let (field, members) = match self.leader_api_address.as_str() {
+            "" => ("peer_addresses", std::mem::take(&mut self.peer_addresses)),
+            leader => {
+                let invalid = |problem| format!("invalid leader_api_address: {problem}");
+                ApiUrl::parse(leader)
+                    .map_err(invalid)
+                    .map_err(Error::invalid_argument)?;
+                ("leader_api_address", vec![leader.to_owned()])
+            }
         };
-        let is_valid = (1..=JOIN_ADDRESSES_MAX).contains(&addresses.len())
-            && addresses.iter().all(|a| (3..=255).contains(&a.len()));
+        let is_valid = (1..=JOIN_ADDRESSES_MAX).contains(&members.len())
+            && members.iter().all(|a| (3..=255).contains(&a.len()));
         if !is_valid {
             let message = format!(
-                "peer_addresses: must have 1 to {JOIN_ADDRESSES_MAX} addresses of the form \
-                 host:port"
+                "{field}: must have 1 to {JOIN_ADDRESSES_MAX} peer addresses (host:port) or API URLs"
             );
             return Err(Error::invalid_argument(message));
         }
+        if node.is_initialized() {
+            return Err((&JoinError::Initialized).into());
+        }
+        let resolve = |member| seal::resolve_peer_addresses(field, member);
+        let addresses = try_join_all(members.iter().map(String::as_str).map(resolve));
+        let addresses = addresses.await?.concat();
         if self.join_token.is_empty() {
             instance.sealer.join_by_challenge(addresses).await?;
             return Ok(v1::JoinResponse { node_id: None });

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use tenure_core::types::TokenId;
 use tenure_edge::listen::{Deadline, RequestId};
+use tenure_raft::node::{Node, Quorum};
 use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
 
@@ -14,7 +15,8 @@ use crate::{
     audit::AuditCollector, config::UnauthenticatedAccess, error::Error, seal::parse_client_ip,
 };
 
-/// A client sets this header to "false" to fail immediately when there is no active node.
+/// A client sets this header to "false" to fail immediately when there is no active node, or to
+/// "election" to wait only while this node has a quorum.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
 
 /// Everything that a request carries besides its message.
@@ -37,7 +39,7 @@ pub struct Context {
     /// message.
     pub raw_parameters: Option<RawParameters>,
     /// Whether the request waits on this node while there is no active node.
-    pub waits_for_active: bool,
+    pub waits_for_active: WaitForActive,
     /// The response wrapping settings, if requested.
     pub wrap: Option<WrapSettings>,
     /// Collects the details for the request's audit records.
@@ -111,7 +113,7 @@ impl Context {
             forwarded: true,
             options,
             // The forwarding node does the waiting.
-            waits_for_active: false,
+            waits_for_active: WaitForActive::Never,
             wrap: None,
             unauthenticated_access,
             raw_parameters,
@@ -151,11 +153,34 @@ impl Context {
     }
 }
 
-/// Returns whether the request should wait for an active node. Clients that know other nodes opt
-/// out and try those, because this node may be partitioned.
-fn waits_for_active(metadata: &MetadataMap) -> bool {
-    let value = metadata.get(WAIT_FOR_READY);
-    value.is_none_or(|value| value.as_bytes() != b"false")
+/// When a request waits on this node for an active node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitForActive {
+    /// Until its time limit.
+    Always,
+    /// During an election, but not once this node has lost its quorum. The client will reconnect.
+    DuringElection,
+    /// Never. The client tries other nodes, because this node may be partitioned.
+    Never,
+}
+
+impl WaitForActive {
+    /// Returns whether the request should wait now.
+    pub(super) fn applies(self, node: &Node) -> bool {
+        match self {
+            Self::Always => true,
+            Self::DuringElection => node.quorum() == Quorum::Held,
+            Self::Never => false,
+        }
+    }
+}
+
+fn waits_for_active(metadata: &MetadataMap) -> WaitForActive {
+    match metadata.get(WAIT_FOR_READY).map(|value| value.as_bytes()) {
+        Some(b"false") => WaitForActive::Never,
+        Some(b"election") => WaitForActive::DuringElection,
+        _ => WaitForActive::Always,
+    }
 }
 
 /// Reads the token from `x-vault-token` or `authorization: Bearer …`. Other schemes are ignored.

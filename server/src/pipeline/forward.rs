@@ -93,7 +93,7 @@ async fn leader_gone(node: &Node, leadership: Leadership) {
 /// Returns a channel to the leader, and the call in its forwarded form.
 ///
 /// # Errors
-/// No other node is known to be the leader.
+/// No other node is known to be a leader with a quorum.
 pub fn prepare_forward(
     node: &Node,
     method: &'static str,
@@ -102,7 +102,8 @@ pub fn prepare_forward(
 ) -> Result<(PeerChannel, ForwardRequest), Status> {
     let leader = node.leadership().borrow().leader;
     let leader = match leader {
-        Some(id) if Some(id) != node.id() => id,
+        // Without a quorum, the response would probably be lost, leaving the outcome unknown.
+        Some(id) if Some(id) != node.id() && node.quorum() == Quorum::Held => id,
         _ => return Err(Error::no_active_node().into()),
     };
     let channel = node

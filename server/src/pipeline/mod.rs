@@ -39,6 +39,7 @@ mod parameters;
 mod rate_limit;
 mod recheck;
 mod response;
+mod self_removal;
 mod unauthenticated_access;
 pub mod wrap;
 
@@ -171,14 +172,20 @@ impl Pipeline {
             self.check_for_older_leader(call, context).await?;
             self.capture_audit_headers(context);
             let body = bytes::Bytes::from_owner(call.encode());
-            let sent = forward::send(&self.state.node, kind, body, context).await;
+            let sent = match self_removal::is_requested(&self.state.node, kind, &body) {
+                true => self_removal::forward(&self.state.node, kind, body, context).await,
+                false => forward::send(&self.state.node, kind, body, context).await,
+            };
             if let Some(error) = sent.as_ref().err().and_then(older_leader::unknown_method) {
                 return Err(error.into());
             }
             // No node started the call, so it is safe to retry on the next active node, which may
             // be this one.
             let was_not_delivered = sent.as_ref().is_err_and(forward::is_no_active_node);
-            if was_not_delivered && context.waits_for_active && active_node.wait().await {
+            if was_not_delivered
+                && context.waits_for_active.applies(&self.state.node)
+                && active_node.wait().await
+            {
                 continue;
             }
             self.instance.metrics.record_forwarded(kind.method);

@@ -11,7 +11,7 @@ use tenure_edge::{
 };
 use tenure_proto::v1;
 use tenure_raft::node::Node;
-use tokio::{sync::watch, task::JoinSet};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
@@ -20,7 +20,8 @@ use crate::{
     api::{ApiRouter, Services, grpc, http},
     config::Config,
     ha::{
-        health::{DiskProbe, HealthService, HealthState},
+        Readiness,
+        health::{DiskProbe, HealthService},
         monitor_node,
     },
 };
@@ -57,7 +58,8 @@ pub(super) async fn listen(
         }),
         http_error: http::error_response,
     };
-    let (state, watched) = watch::channel(HealthState::default());
+    let readiness = Readiness::new(services.pipeline.state.clone(), services.streams.clone());
+    let watched = readiness.health();
     let health = HealthService::new(watched, Arc::new(NodeDiskProbe(node.clone())), stop.clone());
     let health = health.map_err(|source| RunError::Io {
         what: "start the disk probe",
@@ -66,6 +68,7 @@ pub(super) async fn listen(
     let mut listeners = Vec::new();
     for listener in &config.listeners {
         let bound = ClientListener::bind(&listener.edge).await?;
+        let bound = bound.with_shedding(readiness.shedding());
         tracing::info!(address = %bound.address(), "listening for client requests");
         let extra_services = grpc::reflection().map_err(|error| build(&error))?;
         let extra_services = extra_services.add_service(health.clone().into_server());
@@ -99,7 +102,7 @@ pub(super) async fn listen(
             })?;
         tasks.spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));
     }
-    let monitor = monitor_node(Arc::clone(&services.pipeline.instance), state);
+    let monitor = monitor_node(Arc::clone(&services.pipeline.instance), readiness);
     let stop = stop.clone();
     tasks.spawn(async move {
         stop.run_until_cancelled(monitor).await;

@@ -1,26 +1,25 @@
 //! Joins an uninitialized node to a cluster through the `retry_join` addresses, using a join token,
 //! the seal provider or key shares.
 
+mod peer_address;
+
 use std::{
     sync::{Arc, PoisonError},
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use tenure_edge::config::{ApiUrl, HostPort};
-use tenure_proto::v1::{self, seal_service_client::SealServiceClient};
 use tenure_raft::node::{JoinCredential, JoinError};
 use tokio::time::{Instant, sleep};
-use tonic::{Code, transport::Endpoint};
+use tonic::Code;
 use zeroize::Zeroizing;
 
 use super::{
     JoinTarget, Sealer,
     gate::{JoinRequirement, ProviderSolver, UNREADABLE_CHALLENGE},
 };
-use crate::{
-    config::{RetryJoin, defaults::CLUSTER_PORT},
-    error::Error,
-};
+use crate::{config::RetryJoin, error::Error};
 
 /// The delay between join attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -28,8 +27,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const RETRY_AFTER_REJECTION: Duration = Duration::from_secs(5);
 /// The interval at which the same rejection, or the wait for a cluster, is logged again.
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
-/// The timeout for requesting the leader's peer address from a member.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a join token file, in bytes.
 const JOIN_TOKEN_BYTES_MAX: u64 = 64 << 10;
 
@@ -101,7 +98,8 @@ impl Sealer {
     /// Tries each target once.
     async fn try_to_join(&self) -> Result<(), Error> {
         let mut result = Ok(());
-        for target in &self.retry_join {
+        let addresses = join_all(self.retry_join.iter().map(target_addresses)).await;
+        for (target, to) in self.retry_join.iter().zip(&addresses) {
             let Some(file) = &target.join_token_file else {
                 continue;
             };
@@ -115,9 +113,8 @@ impl Sealer {
                     continue;
                 }
             };
-            let to = [target.peer_addr.to_string()];
             let credential = JoinCredential::Token(token.into());
-            match self.node.join(&to, &credential).await {
+            match self.node.join(to, &credential).await {
                 Ok(()) | Err(JoinError::Initialized) => return Ok(()),
                 Err(error) => result = Err(Error::from(&error)),
             }
@@ -126,9 +123,7 @@ impl Sealer {
         if !self.retry_join.iter().any(has_no_token) {
             return result;
         }
-        let targets = self.retry_join.iter();
-        let addresses = targets.map(|target| target.peer_addr.to_string());
-        self.join_by_challenge(addresses.collect()).await
+        self.join_by_challenge(addresses.concat()).await
     }
 
     /// Fetches a cluster's join challenge. With key shares, it stores the threshold, and the node
@@ -183,41 +178,30 @@ fn seal_mismatch(message: impl Into<String>) -> Error {
     Error::new(Code::FailedPrecondition, "OTHER_SEAL", message)
 }
 
-/// Returns the peer address for a member's client URL. Without TLS, the member is queried for the
-/// leader's peer address. With TLS, the peer port is assumed to be the next port, as in
-/// `retry_join`.
+/// Returns the peer addresses to try for a `retry_join` stanza.
+async fn target_addresses(target: &RetryJoin) -> Vec<String> {
+    match &target.api_addr {
+        // Any other peer address was configured explicitly.
+        Some(api) if peer_address::next_port(api).as_ref() == Some(&target.peer_addr) => {
+            peer_address::candidates(api).await
+        }
+        _ => vec![target.peer_addr.to_string()],
+    }
+}
+
+/// Returns the peer addresses to try for a member's API URL or peer address. `field` names the
+/// value in errors.
 ///
 /// # Errors
-/// The URL is invalid, or no member responds there.
-pub async fn resolve_peer_address(api_address: &str) -> Result<String, Error> {
-    let invalid = |problem: &dyn std::fmt::Display| {
-        Error::invalid_argument(format!("invalid leader_api_address: {problem}"))
-    };
-    let api = ApiUrl::parse(api_address).map_err(|error| invalid(&error))?;
-    let at = api.host_port();
-    if api.is_tls() {
-        let port = at.port().checked_add(1).unwrap_or(CLUSTER_PORT);
-        let peer = HostPort::new(at.host(), port).map_err(|error| invalid(&error))?;
-        return Ok(peer.to_string());
+/// The value is neither.
+pub async fn resolve_peer_addresses(field: &str, member: &str) -> Result<Vec<String>, Error> {
+    let invalid = |problem| Error::invalid_argument(format!("invalid {field}: {problem}"));
+    if !member.contains("://") {
+        HostPort::parse(member, None).map_err(invalid)?;
+        return Ok(vec![member.to_owned()]);
     }
-    let unreachable = |reason: String| Error::from(&JoinError::Unreachable(reason));
-    let endpoint = Endpoint::from_shared(format!("http://{at}"));
-    let endpoint = endpoint
-        .map_err(|error| invalid(&error))?
-        .timeout(STATUS_TIMEOUT);
-    let channel = endpoint.connect_timeout(STATUS_TIMEOUT).connect().await;
-    let channel = channel.map_err(|_| unreachable(format!("{at}: failed to connect")))?;
-    let mut client = SealServiceClient::new(channel);
-    let response = client.get_seal_status(v1::GetSealStatusRequest {});
-    let status = response
-        .await
-        .map_err(|_| unreachable(format!("{at}: failed to get the seal status")))?;
-    let ha = status.into_inner().status.and_then(|status| status.ha);
-    let peer = ha.map_or_else(String::new, |ha| ha.leader_cluster_address);
-    match peer.is_empty() {
-        true => Err(unreachable(format!("{at}: the node has no known leader"))),
-        false => Ok(peer),
-    }
+    let api = ApiUrl::parse(member).map_err(invalid)?;
+    Ok(peer_address::candidates(&api).await)
 }
 
 async fn read_token(path: &std::path::Path) -> std::io::Result<Zeroizing<String>> {

@@ -43,7 +43,7 @@ pub use self::{
     },
     gate::SealJoinGate,
     init::{InitKeys, InitPlan},
-    join::resolve_peer_address,
+    join::resolve_peer_addresses,
     provider::{SealProvider, provider_from_config},
     share_rate::{ShareRateLimiter, parse_client_ip},
 };

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Request, Status};
 
 use super::{
-    QuorumWatch, StreamSender, Streams,
+    StreamSender, Streams,
     slots::{StreamOwner, StreamSlot},
 };
 use crate::{
@@ -80,7 +80,6 @@ async fn run(
     slot: &StreamSlot,
 ) -> Result<(), Status> {
     let (metadata, mut extensions, mut inbound) = request.into_parts();
-    let mut quorum_watch = QuorumWatch(None);
     let check = Duration::from_millis(STREAM_CHECK_MS);
     loop {
         let message = tokio::select! {
@@ -90,7 +89,7 @@ async fn run(
             message = inbound.try_next() => message,
             () = sleep(check) => {
                 pipeline.recheck_locally(&context, &(), |_, _| Ok(())).await?;
-                quorum_watch.check(&pipeline.state)?;
+                streams.check_serving()?;
                 continue;
             }
         };
@@ -98,6 +97,7 @@ async fn run(
         let Some(mut message) = message.map_err(with_reason)? else {
             return Ok(());
         };
+        streams.check_serving()?;
         // Each message is an ordinary request, with the stream's token and connection.
         let deadline = Instant::now() + Duration::from_millis(KEEP_ALIVE_MESSAGE_MS_MAX);
         extensions.insert(Deadline(deadline));
@@ -114,7 +114,6 @@ async fn run(
             pipeline
                 .recheck_locally(&context, &(), |_, _| Ok(()))
                 .await?;
-            quorum_watch.check(&pipeline.state)?;
             let caller = (&metadata, &extensions);
             named::renew(pipeline, caller, message.renewals, tokens).await?
         };

@@ -7,14 +7,19 @@ mod keep_alive;
 mod slots;
 mod watch;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
 use tenure_edge::listen::{Applied, Reservation, ResponseBudget};
-use tenure_raft::node::Quorum;
 use tokio::{
     sync::mpsc::{OwnedPermit, Receiver, Sender, channel},
-    time::{Instant, timeout},
+    time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -24,8 +29,8 @@ use self::{event_cache::EventCache, slots::StreamLimiter};
 pub use self::{keep_alive::KeepAliveStream, slots::StreamOwner, watch::WatchStream};
 use crate::{
     error::Error,
-    limits::{STREAM_LEADERLESS_MS_MAX, STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},
-    state::State,
+    limits::{STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},
+    reason,
 };
 
 /// The state shared by all of a node's streams. Clones share it.
@@ -34,12 +39,36 @@ pub struct Streams {
     slots: StreamLimiter,
     event_cache: Arc<EventCache>,
     stop: CancellationToken,
+    shedding: Arc<AtomicBool>,
 }
 
 impl Streams {
     /// Closes all streams, for shutdown.
     pub fn close(&self) {
         self.stop.cancel();
+    }
+
+    /// Sets whether this node has been unable to serve for too long. Streams then close with
+    /// UNAVAILABLE, so that their clients fail over.
+    pub fn set_shedding(&self, shedding: bool) {
+        self.shedding.store(shedding, Ordering::Relaxed);
+    }
+
+    /// Returns the value of [`Self::set_shedding`].
+    pub fn is_shedding(&self) -> bool {
+        self.shedding.load(Ordering::Relaxed)
+    }
+
+    fn check_serving(&self) -> Result<(), Error> {
+        if !self.is_shedding() {
+            return Ok(());
+        }
+        let message = "this node cannot serve requests at the moment; reconnect to another node";
+        Err(Error::new(
+            Code::Unavailable,
+            reason::NO_ACTIVE_NODE,
+            message,
+        ))
     }
 
     /// Called when a stream closes. Clears the event cache if it was the last one.
@@ -104,23 +133,6 @@ impl<M: prost::Message + 'static> StreamSender<M> {
     fn finish(self, result: Result<(), Status>) {
         if let Err(status) = result {
             self.final_permit.send(Err(status));
-        }
-    }
-}
-
-/// Tracks how long this node has been without a quorum.
-struct QuorumWatch(Option<Instant>);
-
-impl QuorumWatch {
-    fn check(&mut self, state: &State) -> Result<(), Error> {
-        if state.node.quorum() == Quorum::Held {
-            self.0 = None;
-            return Ok(());
-        }
-        let since = *self.0.get_or_insert_with(Instant::now);
-        match since.elapsed() > Duration::from_millis(STREAM_LEADERLESS_MS_MAX) {
-            true => Err(Error::no_active_node()),
-            false => Ok(()),
         }
     }
 }

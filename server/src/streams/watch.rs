@@ -20,7 +20,7 @@ use tonic::{Request, Status};
 use zeroize::Zeroizing;
 
 use super::{
-    QuorumWatch, StreamSender, Streams,
+    StreamSender, Streams,
     event_cache::{EventPage, RevisionEvents},
     slots::{StreamOwner, StreamSlot},
 };
@@ -126,7 +126,6 @@ impl Streams {
                 named,
                 delivered_to: after,
                 last_check: Instant::now(),
-                quorum_watch: QuorumWatch(None),
                 _slot: slot,
             };
             let result = task.run(&sender).await.map_err(Status::from);
@@ -154,7 +153,6 @@ struct WatchTask<'a> {
     delivered_to: u64,
     /// When the caller was last authorized.
     last_check: Instant,
-    quorum_watch: QuorumWatch,
     _slot: StreamSlot,
 }
 
@@ -195,7 +193,7 @@ impl WatchTask<'_> {
                 }
                 sent_at = Instant::now();
             }
-            self.quorum_watch.check(&self.pipeline.state)?;
+            self.streams.check_serving()?;
             if sent_at.elapsed() >= Duration::from_millis(WATCH_PROGRESS_MS) {
                 if !sender.send(self.progress()).await? {
                     return Ok(());

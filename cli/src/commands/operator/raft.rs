@@ -55,8 +55,8 @@ pub(crate) struct JoinTokenArgs {
 /// Flags of `tenure operator raft join`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct JoinArgs {
-    /// Cluster addresses of existing members, tried in order
-    #[arg(value_name = "HOST:PORT", required = true)]
+    /// Existing members, tried in order: API URLs (https://host:8200) or peer addresses (host:8201)
+    #[arg(value_name = "ADDRESS", required = true)]
     peers: Vec<String>,
 
     /// Join token: - for standard input, or @file. Without it, the server authenticates with the

@@ -113,7 +113,7 @@ pub const RETRY_JOIN: KeyTable = KeyTable {
         key(
             "leader_peer_addr",
             ValueType::Text("host and port"),
-            || "the host of `leader_api_addr`, with the next port".into(),
+            || "what the node at `leader_api_addr` reports, or else its next port".into(),
             "Peer address of the node.",
         ),
         key(

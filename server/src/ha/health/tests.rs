@@ -231,22 +231,21 @@ async fn watches_follow_changes_and_close_on_shutdown() {
 }
 
 #[tokio::test]
-async fn oldest_watch_is_evicted_at_the_limit() {
+async fn excess_watch_is_rejected_and_evicts_none() {
     let Setup { health, .. } = setup(mock_probe());
     let share = health.watches.limits().per_client;
     assert!(share < HEALTH_WATCHES_MAX);
     let mut streams = Vec::new();
-    for _ in 0..=share {
+    for _ in 0..share {
         streams.push(open_watch(&health, SERVICE_READY).await);
     }
-    let closed = async { while streams[0].next().await.is_some() {} };
-    timeout(TEST_TIMEOUT, closed)
-        .await
-        .expect("the oldest watch must be closed");
-    for stream in &mut streams[1..] {
+    let excess = health.watch(Request::new(HealthCheckRequest::default()));
+    let code = excess.await.err().map(|status| status.code());
+    assert_eq!(code, Some(Code::ResourceExhausted));
+    for stream in &mut streams {
         assert!(stream.next().await.is_some_and(|update| update.is_ok()));
         let more = timeout(Duration::from_millis(1), stream.next()).await;
-        assert!(more.is_err(), "a newer watch was closed: {more:?}");
+        assert!(more.is_err(), "a watch was closed: {more:?}");
     }
     drop(streams);
     let deadline = Instant::now() + TEST_TIMEOUT;

@@ -1,0 +1,140 @@
+//! Decides whether this node is ready, and when it sheds its clients. A node that is not ready gets
+//! no new connections from a load balancer, and shedding moves the existing ones.
+
+use std::{sync::Arc, time::Duration};
+
+use tenure_edge::listen::Shedding;
+use tenure_raft::node::Quorum;
+use tokio::{sync::watch, time::Instant};
+
+use super::health::HealthState;
+use crate::{
+    limits::{SHED_AFTER_MS, SHED_AFTER_STALL_MS},
+    state::State,
+    streams::Streams,
+};
+
+/// Publishes the node's readiness to the health service, the listeners and the streams.
+pub struct Readiness {
+    state: State,
+    streams: Streams,
+    health: watch::Sender<HealthState>,
+    shedding: Shedding,
+    outage: OutageTimer,
+}
+
+impl Readiness {
+    /// Creates the readiness of a node that is not ready yet.
+    pub fn new(state: State, streams: Streams) -> Self {
+        let (keys, watched) = (Arc::clone(&state.keys), streams.clone());
+        Self {
+            shedding: Shedding::new(move || keys.is_sealed() || watched.is_shedding()),
+            health: watch::Sender::default(),
+            outage: OutageTimer::default(),
+            state,
+            streams,
+        }
+    }
+
+    /// Subscribes to the state that health checks report.
+    pub fn health(&self) -> watch::Receiver<HealthState> {
+        self.health.subscribe()
+    }
+
+    /// Returns the switch for the client listeners.
+    pub fn shedding(&self) -> Shedding {
+        self.shedding.clone()
+    }
+
+    /// Evaluates and publishes the readiness. `is_audited` is whether calls can be audited.
+    pub(super) fn update(&mut self, is_audited: bool) {
+        let node = &self.state.node;
+        let unsealed = !self.state.keys.is_sealed();
+        let condition = match unsealed {
+            false => Condition::Sealed,
+            true if node.quorum() == Quorum::Removed => Condition::Removed,
+            true if !node.can_serve_reads() => Condition::Stalled,
+            true if !is_audited => Condition::Unaudited,
+            true => Condition::Ready,
+        };
+        let sheds = self.outage.sheds(condition, Instant::now());
+        if sheds && !self.streams.is_shedding() {
+            tracing::warn!("this node cannot serve requests, and is closing client connections");
+        }
+        self.streams.set_shedding(sheds);
+        self.shedding.refresh();
+        let now = HealthState {
+            ready: condition == Condition::Ready,
+            active: unsealed && node.is_active(),
+        };
+        self.health
+            .send_if_modified(|previous| std::mem::replace(previous, now) != now);
+    }
+}
+
+/// Whether a node can serve, and if not, why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Condition {
+    Ready,
+    Sealed,
+    Removed,
+    /// It has no quorum, has not caught up, or its disk hangs.
+    Stalled,
+    Unaudited,
+}
+
+/// Measures how long an unsealed node has been unable to serve.
+#[derive(Default)]
+struct OutageTimer {
+    /// Whether the node has been ready since it was unsealed.
+    was_ready: bool,
+    shed_at: Option<Instant>,
+}
+
+impl OutageTimer {
+    /// Returns whether an unsealed node must shed its clients.
+    fn sheds(&mut self, condition: Condition, now: Instant) -> bool {
+        let delay_ms = match condition {
+            Condition::Ready | Condition::Sealed => {
+                self.was_ready = condition == Condition::Ready;
+                self.shed_at = None;
+                return false;
+            }
+            Condition::Removed => return true,
+            Condition::Stalled if self.was_ready => SHED_AFTER_STALL_MS,
+            Condition::Stalled | Condition::Unaudited => SHED_AFTER_MS,
+        };
+        let delay = Duration::from_millis(delay_ms);
+        now >= *self.shed_at.get_or_insert(now + delay)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Condition::*, *};
+
+    #[test]
+    fn only_a_lasting_outage_sheds_clients() {
+        let (mut timer, start) = (OutageTimer::default(), Instant::now());
+        for (at_ms, condition, sheds) in [
+            (0, Sealed, false),
+            // A node that was just unsealed gets time to find its leader.
+            (1_000, Stalled, false),
+            (3_900, Stalled, false),
+            (4_000, Stalled, true),
+            (5_000, Ready, false),
+            (6_000, Unaudited, false),
+            (8_900, Ready, false),
+            (9_000, Unaudited, false),
+            (12_000, Unaudited, true),
+            (13_000, Ready, false),
+            (14_000, Stalled, false),
+            (14_500, Stalled, true),
+            (15_000, Ready, false),
+            (15_050, Removed, true),
+        ] {
+            let now = start + Duration::from_millis(at_ms);
+            assert_eq!(timer.sheds(condition, now), sheds, "at {at_ms} ms");
+        }
+    }
+}
