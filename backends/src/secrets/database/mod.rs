@@ -25,7 +25,10 @@ use tenure_core::{
     types::{Path, Secret, Ttl, TtlRequest},
 };
 
-use self::{connection::Connection, role::Role, rotation::check_server};
+use self::{
+    connection::{Connection, check_server},
+    role::Role,
+};
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     database::{

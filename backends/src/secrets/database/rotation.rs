@@ -12,7 +12,7 @@ use tenure_core::{
 
 use super::{
     change::{PasswordChange, pending, set_password},
-    connection::Connection,
+    connection::{Connection, check_server},
     static_role::StaticRole,
 };
 use crate::{
@@ -23,18 +23,6 @@ use crate::{
     records::{self, Record},
     request::{Request, Scope},
 };
-
-/// Checks that the database accepts a login, before anything is started.
-pub(super) fn check_server(
-    request: &Request<'_>,
-    server: &DatabaseServer,
-) -> Result<(), RequestError> {
-    let call = DatabaseCall {
-        server: server.clone(),
-        work: DatabaseOperation::LogIn,
-    };
-    request.call_database(call)?.check()
-}
 
 /// Rotates the password of the connection's user. The new password is never returned.
 pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, RequestError> {

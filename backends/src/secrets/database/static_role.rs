@@ -5,9 +5,8 @@ use tenure_core::{random::Random, request_error::RequestError, types::UnixMillis
 
 use super::{
     change::{PasswordChange, pending, set_password},
-    connection::Connection,
+    connection::{Connection, check_server},
     role::{CONNECTION, KIND, Role, RolePasswordPolicy},
-    rotation::check_server,
     unsupported,
 };
 use crate::{

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 use tenure_core::{request_error::RequestError, token::ErrorKind};
 
-use super::{encrypt::KEY_VERSION, material::SecretBytes};
+use super::material::SecretBytes;
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
@@ -15,6 +15,17 @@ use crate::{
 
 pub(super) const INPUT: Field =
     Field::new("input", FieldKind::Text, "Base64-encoded input.").secret();
+pub(super) const CONTEXT: Field = Field::new(
+    "context",
+    FieldKind::Text,
+    "Base64-encoded context for key derivation. Required if the key is `derived`.",
+)
+.secret();
+pub(super) const KEY_VERSION: Field = Field::new(
+    "key_version",
+    FieldKind::Number,
+    "Key version to use, or 0 for the latest.",
+);
 pub(super) const BATCH_INPUT: Field = Field::new(
     "batch_input",
     FieldKind::Objects,

@@ -5,8 +5,9 @@ use serde_json::{Map, Value, json};
 use tenure_core::request_error::RequestError;
 
 use super::{
-    batch::{Batch, Item, Outcome, fields, required},
-    job::{Job, Output, Task, run},
+    batch::{Batch, CONTEXT, Item, KEY_VERSION, Outcome, fields, required},
+    execute::{Output, run},
+    job::{Job, Task},
     key::{Key, LoadedKey, key_not_found},
     key_type::{KeyType, TYPES},
     manage::Settings,
@@ -28,23 +29,12 @@ pub(super) const CIPHERTEXT: Field = Field::new(
     "Ciphertext returned by encrypt, in the form `vault:v1:…`.",
 )
 .secret();
-pub(super) const CONTEXT: Field = Field::new(
-    "context",
-    FieldKind::Text,
-    "Base64-encoded context for key derivation. Required if the key is `derived`.",
-)
-.secret();
 pub(super) const ASSOCIATED_DATA: Field = Field::new(
     "associated_data",
     FieldKind::Text,
     "Base64-encoded associated data. The same value is required for decryption.",
 )
 .secret();
-pub(super) const KEY_VERSION: Field = Field::new(
-    "key_version",
-    FieldKind::Number,
-    "Key version to use, or 0 for the latest.",
-);
 pub(super) const NEW_TYPE: Field = Field::new(
     "type",
     FieldKind::Choice(&TYPES),

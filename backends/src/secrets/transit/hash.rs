@@ -1,21 +1,9 @@
-//! Hash algorithms, their API names, and the `hash` endpoint.
+//! Hash algorithms and their API names.
 
 use aws_lc_rs::{digest, hmac as aws_hmac};
-use base64::{Engine, engine::general_purpose::STANDARD};
-use serde_json::json;
 use tenure_core::request_error::RequestError;
 
-use super::{
-    batch::{INPUT, Item, required},
-    job::{Job, Task, run},
-    material::SecretBytes,
-    signature::Scheme,
-};
-use crate::{
-    backend::Reply,
-    fields::{Field, FieldKind},
-    request::Request,
-};
+use crate::{fields::Field, request::Request};
 
 /// A hash algorithm. The numbers appear only in external calls and are never stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -44,20 +32,6 @@ pub(super) const HMAC_HASHES: [&str; 5] = [SHA2[0], SHA2[1], SHA2[2], SHA2[3], "
 pub(super) const SIGNED_HASHES: [&str; 9] = [
     SHA2[0], SHA2[1], SHA2[2], SHA2[3], SHA3[0], SHA3[1], SHA3[2], "sha1", "none",
 ];
-
-/// The `algorithm` field of `hash`.
-pub(super) const ALGORITHM: Field = Field::new(
-    "algorithm",
-    FieldKind::Choice(&HASHES),
-    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-256, \
-     sha3-384 or sha3-512. An algorithm in the path takes precedence.",
-);
-/// The `format` field.
-pub(super) const FORMAT: Field = Field::new(
-    "format",
-    FieldKind::Choice(&["hex", "base64"]),
-    "Output encoding: hex or base64.",
-);
 
 impl Hash {
     /// Returns the algorithm in the path, or else in the first of `fields` that is set. It must be
@@ -111,7 +85,7 @@ impl Hash {
     }
 
     /// Returns the HMAC implementation. SHA-3 is not available for HMAC.
-    fn hmac(self) -> aws_hmac::Algorithm {
+    pub fn hmac(self) -> aws_hmac::Algorithm {
         match self {
             Self::Sha1 => aws_hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
             Self::Sha224 => aws_hmac::HMAC_SHA224,
@@ -120,60 +94,4 @@ impl Hash {
             _ => aws_hmac::HMAC_SHA256,
         }
     }
-}
-
-fn hmac_key(job: &Job) -> aws_hmac::Key {
-    aws_hmac::Key::new(job.scheme.hash().hmac(), job.key.expose())
-}
-
-/// Returns the HMAC of the job's input.
-pub(super) fn hmac(job: &Job) -> SecretBytes {
-    let tag = aws_hmac::sign(&hmac_key(job), job.input.expose());
-    SecretBytes::new(tag.as_ref().to_vec())
-}
-
-/// Returns whether the job's HMAC matches its input.
-pub(super) fn verify_hmac(job: &Job) -> bool {
-    aws_hmac::verify(&hmac_key(job), job.input.expose(), &job.signature).is_ok()
-}
-
-/// Returns the digest of the job's input.
-pub(super) fn digest(job: &Job) -> SecretBytes {
-    let digest = job.scheme.hash().digest(job.input.expose());
-    SecretBytes::new(digest.as_ref().to_vec())
-}
-
-/// Encodes bytes in the requested format, or in `default`.
-pub(super) fn encode_output(
-    request: &Request<'_>,
-    bytes: &[u8],
-    default: &str,
-) -> Result<String, RequestError> {
-    let format = request.text(&FORMAT)?.unwrap_or_default();
-    let format = match format.as_str() {
-        "" => default,
-        format => format,
-    };
-    Ok(match format {
-        "hex" => hex::encode(bytes),
-        _ => STANDARD.encode(bytes),
-    })
-}
-
-pub(super) fn hash(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let hash = Hash::from_request(request, &[&ALGORITHM], &HASHES)?;
-    let input = required(Item::from_request(request).bytes(&INPUT)?, &INPUT)?;
-    let job = Job {
-        task: Task::Hash.into(),
-        input,
-        scheme: Scheme {
-            hash: hash.into(),
-            ..Scheme::default()
-        },
-        ..Job::default()
-    };
-    let mut sums = run(request, vec![Ok(job)])?.into_iter();
-    let sum = sums.next().transpose()?.unwrap_or_default();
-    let sum = encode_output(request, sum.bytes.expose(), "hex")?;
-    Ok(Reply::json(json!({ "sum": sum }).to_string()))
 }

@@ -1,31 +1,6 @@
-//! Self-contained cryptographic jobs. Large batches and slow operations run in the bounded compute
-//! pool, so that they do not block other requests.
+//! A cryptographic job: one operation with its key and inputs, which can run without the request.
 
-use prost::Message;
-use tenure_core::{
-    request_error::RequestError,
-    state::{BackendRows, ReadError, Table},
-};
-use zeroize::Zeroizing;
-
-use super::{
-    cipher, hash,
-    key_type::KeyType,
-    material::SecretBytes,
-    signature::{self, Scheme},
-};
-use crate::{
-    external_call::Computation,
-    limits::{KEY_USE_CHUNK_US_MAX, KEY_USE_INLINE_US_MAX, KEY_USE_US_MAX},
-    request::Request,
-};
-
-const COMPUTE: Computation = Computation {
-    name: "transit: use keys",
-    run: compute,
-};
-/// The throughput of the slowest hash algorithm, in bytes per microsecond.
-const BYTES_PER_US: usize = 300;
+use super::{hash::Hash, key_type::KeyType, material::SecretBytes};
 
 /// A cryptographic operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -38,6 +13,25 @@ pub(super) enum Task {
     Hmac = 4,
     VerifyHmac = 5,
     Hash = 6,
+}
+
+/// The parameters of a signature.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Scheme {
+    #[prost(enumeration = "Hash", tag = "1")]
+    pub hash: i32,
+    /// For RSA: use PKCS #1 v1.5 instead of PSS.
+    #[prost(bool, tag = "2")]
+    pub pkcs1: bool,
+    /// For PSS: use a salt of the digest's length instead of the maximum length.
+    #[prost(bool, tag = "3")]
+    pub short_salt: bool,
+    /// For ECDSA: use the fixed-length JWS encoding instead of ASN.1.
+    #[prost(bool, tag = "4")]
+    pub fixed: bool,
+    /// Whether the input is already a digest.
+    #[prost(bool, tag = "5")]
+    pub prehashed: bool,
 }
 
 /// One operation with all of its inputs.
@@ -72,151 +66,9 @@ pub(super) struct Job {
     pub version: u32,
 }
 
-/// The output of a job.
-#[derive(Clone, prost::Message)]
-#[prost(skip_debug)]
-pub(super) struct Output {
-    #[prost(message, required, tag = "1")]
-    pub bytes: SecretBytes,
-    /// The public key for a signature made with a derived key.
-    #[prost(bytes = "vec", tag = "2")]
-    pub public_key: Vec<u8>,
-    /// The key version.
-    #[prost(uint32, tag = "3")]
-    pub version: u32,
-}
-
-impl Output {
-    /// Returns whether verification succeeded.
-    pub fn is_valid(&self) -> bool {
-        self.bytes.expose() == [1]
-    }
-}
-
-#[derive(Clone, prost::Message)]
-#[prost(skip_debug)]
-struct Jobs {
-    #[prost(message, repeated, tag = "1")]
-    jobs: Vec<Job>,
-}
-
-/// The result of each job. A failed job has no output.
-#[derive(Clone, prost::Message)]
-#[prost(skip_debug)]
-struct Results {
-    #[prost(message, repeated, tag = "1")]
-    results: Vec<JobResult>,
-}
-
-#[derive(Clone, prost::Message)]
-#[prost(skip_debug)]
-struct JobResult {
-    #[prost(message, optional, tag = "1")]
-    output: Option<Output>,
-}
-
 impl Job {
-    fn run(&self) -> Option<Output> {
-        let encode_bool = |is_valid: bool| SecretBytes::new(vec![is_valid.into()]);
-        let mut public_key = Vec::new();
-        let bytes = match self.task() {
-            Task::Encrypt => cipher::encrypt(self)?,
-            Task::Decrypt => cipher::decrypt(self)?,
-            Task::Sign => signature::sign(self, &mut public_key)?,
-            Task::Verify => encode_bool(signature::verify(self)?),
-            Task::Hmac => hash::hmac(self),
-            Task::VerifyHmac => encode_bool(hash::verify_hmac(self)),
-            Task::Hash => hash::digest(self),
-        };
-        Some(Output {
-            bytes,
-            public_key,
-            version: self.version,
-        })
-    }
-
-    /// Runs the job, and returns the caller's error if it fails.
-    pub fn result(&self) -> Result<Output, RequestError> {
-        self.run().ok_or_else(|| self.error())
-    }
-
-    fn error(&self) -> RequestError {
-        RequestError::invalid(match self.task() {
-            Task::Encrypt => "plaintext: is too long for this key type",
-            Task::Decrypt => "cipher: message authentication failed",
-            _ => "input: this key type does not support the hash algorithm or the digest length",
-        })
-    }
-
     /// Returns the total size of the input, context and associated data.
     pub fn bytes(&self) -> usize {
         self.input.expose().len() + self.context.len() + self.associated_data.len()
     }
-
-    /// Returns the estimated CPU time in microseconds.
-    fn cpu_us(&self) -> u64 {
-        let key_type = self.key_type();
-        let key_us = match self.task() {
-            Task::Hmac | Task::VerifyHmac | Task::Hash => KeyType::Hmac.cpu_us(),
-            // RSA public key operations are much faster.
-            Task::Encrypt | Task::Verify if key_type.rsa().is_some() => key_type.cpu_us() / 20,
-            Task::Verify => key_type.cpu_us() * 2,
-            Task::Encrypt | Task::Decrypt | Task::Sign => key_type.cpu_us(),
-        };
-        let input_us = self.input.expose().len() / BYTES_PER_US;
-        key_us.saturating_add(u64::try_from(input_us).unwrap_or(u64::MAX))
-    }
-}
-
-fn compute(jobs: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let jobs = Jobs::decode(jobs).ok()?.jobs;
-    let results = jobs.iter().map(|job| JobResult { output: job.run() });
-    let results = Results {
-        results: results.collect(),
-    };
-    Some(Zeroizing::new(results.encode_to_vec()))
-}
-
-/// Runs the valid jobs, and passes the other items' errors through.
-pub(super) fn run(
-    request: &Request<'_>,
-    jobs: Vec<Result<Job, RequestError>>,
-) -> Result<Vec<Result<Output, RequestError>>, RequestError> {
-    let cpu_us: u64 = jobs.iter().flatten().map(Job::cpu_us).sum();
-    if cpu_us > KEY_USE_US_MAX {
-        let message = "too much work for one request; send fewer batch items";
-        return Err(RequestError::invalid(message));
-    }
-    if cpu_us <= KEY_USE_INLINE_US_MAX {
-        return Ok(jobs.into_iter().map(|job| job?.result()).collect());
-    }
-    let mut parts = vec![Jobs::default()];
-    let mut part_us = 0;
-    for job in jobs.iter().flatten() {
-        if part_us > 0 && part_us + job.cpu_us() > KEY_USE_CHUNK_US_MAX {
-            parts.push(Jobs::default());
-            part_us = 0;
-        }
-        part_us += job.cpu_us();
-        if let Some(part) = parts.last_mut() {
-            part.jobs.push(job.clone());
-        }
-    }
-    let parts = parts
-        .iter()
-        .map(|part| Zeroizing::new(part.encode_to_vec()));
-    let mut results = Vec::with_capacity(jobs.len());
-    for part in request.compute_parts(COMPUTE, parts.collect())? {
-        let malformed = |_| ReadError::Malformed {
-            table: BackendRows::NAME,
-        };
-        results.extend(Results::decode(part).map_err(malformed)?.results);
-    }
-    let mut results = results.into_iter();
-    let done = jobs.into_iter().map(|job| {
-        let job = job?;
-        let output = results.next().and_then(|result| result.output);
-        output.ok_or_else(|| job.error())
-    });
-    Ok(done.collect())
 }

@@ -5,9 +5,8 @@ use serde_json::{Map, Value, json};
 use tenure_core::{request_error::RequestError, types::UnixMillis};
 
 use super::{
-    batch::Item,
+    batch::{CONTEXT, Item},
     der::pem,
-    encrypt::CONTEXT,
     key::{AutoRotated, Key, LoadedKey, key_not_found},
     key_type::{KeyType, TYPES},
     signature::derived_public_key,

@@ -9,8 +9,10 @@ mod cipher;
 mod decimal;
 mod der;
 mod encrypt;
+mod execute;
 mod export;
 mod hash;
+mod hash_endpoint;
 mod job;
 mod key;
 mod key_type;
@@ -26,13 +28,13 @@ mod tests;
 
 use self::{
     backup::{BACKUP, FORCE, NAME, backup, restore},
-    batch::{BATCH_INPUT, INPUT, PARTIAL_STATUS},
+    batch::{BATCH_INPUT, CONTEXT, INPUT, KEY_VERSION, PARTIAL_STATUS},
     encrypt::{
-        ASSOCIATED_DATA, BITS, CIPHERTEXT, CONTEXT, KEY_VERSION, NEW_CONVERGENT, NEW_TYPE,
-        PLAINTEXT, datakey, decrypt, encrypt, exists, rewrap,
+        ASSOCIATED_DATA, BITS, CIPHERTEXT, NEW_CONVERGENT, NEW_TYPE, PLAINTEXT, datakey, decrypt,
+        encrypt, exists, rewrap,
     },
     export::export,
-    hash::{ALGORITHM, FORMAT, hash},
+    hash_endpoint::{ALGORITHM, FORMAT, hash},
     manage::{
         ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, CONVERGENT_ENCRYPTION, DELETION_ALLOWED,
         DERIVED, DISABLE_UPSERT, EXPORTABLE, KEY_SIZE, MIN_AVAILABLE_VERSION,

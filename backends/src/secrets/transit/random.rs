@@ -4,7 +4,7 @@ use serde_json::json;
 use tenure_core::request_error::RequestError;
 use zeroize::Zeroizing;
 
-use super::hash::encode_output;
+use super::hash_endpoint::encode_output;
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},

@@ -8,14 +8,14 @@ use serde_json::json;
 use tenure_core::request_error::RequestError;
 
 use super::{
-    batch::{BATCH_INPUT, Batch, INPUT, Item, fields, required},
-    encrypt::{CONTEXT, KEY_VERSION, required_context},
+    batch::{BATCH_INPUT, Batch, CONTEXT, INPUT, Item, KEY_VERSION, fields, required},
+    encrypt::required_context,
+    execute::run,
     hash::{HMAC_HASHES, Hash, SIGNED_HASHES},
-    job::{Job, Task, run},
+    job::{Job, Scheme, Task},
     key::{LoadedKey, key_not_found},
     key_type::KeyType,
     material::SecretBytes,
-    signature::Scheme,
     unsupported,
 };
 use crate::{

@@ -16,32 +16,13 @@ use aws_lc_rs::{
 use super::{
     cipher::derive,
     hash::Hash,
-    job::Job,
+    job::{Job, Scheme},
     key_type::{Curve, KeyType},
     material::SecretBytes,
 };
 
 /// The size of an Ed25519 seed.
 const SEED_BYTES: usize = 32;
-
-/// The parameters of a signature.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(super) struct Scheme {
-    #[prost(enumeration = "Hash", tag = "1")]
-    pub hash: i32,
-    /// For RSA: use PKCS #1 v1.5 instead of PSS.
-    #[prost(bool, tag = "2")]
-    pub pkcs1: bool,
-    /// For PSS: use a salt of the digest's length instead of the maximum length.
-    #[prost(bool, tag = "3")]
-    pub short_salt: bool,
-    /// For ECDSA: use the fixed-length JWS encoding instead of ASN.1.
-    #[prost(bool, tag = "4")]
-    pub fixed: bool,
-    /// Whether the input is already a digest.
-    #[prost(bool, tag = "5")]
-    pub prehashed: bool,
-}
 
 /// Returns the bytes to sign: the input or its digest.
 fn message(job: &Job) -> SecretBytes {

@@ -15,12 +15,12 @@ pub(super) use self::{
 };
 use super::{change::PasswordChange, settings::Settings, url::has_literal_credentials, username};
 use crate::{
-    database::{DatabaseServer, POSTGRESQL_PLUGIN},
+    database::{DatabaseCall, DatabaseOperation, DatabaseServer, POSTGRESQL_PLUGIN},
     limits::DATABASE_CONNECTIONS_DEFAULT,
     name_template::functions::glob_matches,
     password_policy::{self, Policy},
     records::Record,
-    request::Scope,
+    request::{Request, Scope},
 };
 
 /// A stored connection.
@@ -154,6 +154,18 @@ impl Connection {
             )),
         }
     }
+}
+
+/// Checks that the database accepts a login, before anything is started.
+pub(super) fn check_server(
+    request: &Request<'_>,
+    server: &DatabaseServer,
+) -> Result<(), RequestError> {
+    let call = DatabaseCall {
+        server: server.clone(),
+        work: DatabaseOperation::LogIn,
+    };
+    request.call_database(call)?.check()
 }
 
 #[cfg(test)]

@@ -1,0 +1,195 @@
+//! Executes cryptographic jobs. Large batches and slow operations run in the bounded compute
+//! pool, so that they do not block other requests.
+
+use aws_lc_rs::hmac;
+use prost::Message;
+use tenure_core::{
+    request_error::RequestError,
+    state::{BackendRows, ReadError, Table},
+};
+use zeroize::Zeroizing;
+
+use super::{
+    cipher,
+    job::{Job, Task},
+    key_type::KeyType,
+    material::SecretBytes,
+    signature,
+};
+use crate::{
+    external_call::Computation,
+    limits::{KEY_USE_CHUNK_US_MAX, KEY_USE_INLINE_US_MAX, KEY_USE_US_MAX},
+    request::Request,
+};
+
+const COMPUTE: Computation = Computation {
+    name: "transit: use keys",
+    run: compute,
+};
+/// The throughput of the slowest hash algorithm, in bytes per microsecond.
+const BYTES_PER_US: usize = 300;
+
+/// The output of a job.
+#[derive(Clone, prost::Message)]
+#[prost(skip_debug)]
+pub(super) struct Output {
+    #[prost(message, required, tag = "1")]
+    pub bytes: SecretBytes,
+    /// The public key for a signature made with a derived key.
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: Vec<u8>,
+    /// The key version.
+    #[prost(uint32, tag = "3")]
+    pub version: u32,
+}
+
+impl Output {
+    /// Returns whether verification succeeded.
+    pub fn is_valid(&self) -> bool {
+        self.bytes.expose() == [1]
+    }
+}
+
+#[derive(Clone, prost::Message)]
+#[prost(skip_debug)]
+struct Jobs {
+    #[prost(message, repeated, tag = "1")]
+    jobs: Vec<Job>,
+}
+
+/// The result of each job. A failed job has no output.
+#[derive(Clone, prost::Message)]
+#[prost(skip_debug)]
+struct Results {
+    #[prost(message, repeated, tag = "1")]
+    results: Vec<JobResult>,
+}
+
+#[derive(Clone, prost::Message)]
+#[prost(skip_debug)]
+struct JobResult {
+    #[prost(message, optional, tag = "1")]
+    output: Option<Output>,
+}
+
+impl Job {
+    fn run(&self) -> Option<Output> {
+        let encode_bool = |is_valid: bool| SecretBytes::new(vec![is_valid.into()]);
+        let mut public_key = Vec::new();
+        let bytes = match self.task() {
+            Task::Encrypt => cipher::encrypt(self)?,
+            Task::Decrypt => cipher::decrypt(self)?,
+            Task::Sign => signature::sign(self, &mut public_key)?,
+            Task::Verify => encode_bool(signature::verify(self)?),
+            Task::Hmac => sign_hmac(self),
+            Task::VerifyHmac => encode_bool(verify_hmac(self)),
+            Task::Hash => digest(self),
+        };
+        Some(Output {
+            bytes,
+            public_key,
+            version: self.version,
+        })
+    }
+
+    /// Runs the job, and returns the caller's error if it fails.
+    pub fn result(&self) -> Result<Output, RequestError> {
+        self.run().ok_or_else(|| self.error())
+    }
+
+    fn error(&self) -> RequestError {
+        RequestError::invalid(match self.task() {
+            Task::Encrypt => "plaintext: is too long for this key type",
+            Task::Decrypt => "cipher: message authentication failed",
+            _ => "input: this key type does not support the hash algorithm or the digest length",
+        })
+    }
+
+    /// Returns the estimated CPU time in microseconds.
+    fn cpu_us(&self) -> u64 {
+        let key_type = self.key_type();
+        let key_us = match self.task() {
+            Task::Hmac | Task::VerifyHmac | Task::Hash => KeyType::Hmac.cpu_us(),
+            // RSA public key operations are much faster.
+            Task::Encrypt | Task::Verify if key_type.rsa().is_some() => key_type.cpu_us() / 20,
+            Task::Verify => key_type.cpu_us() * 2,
+            Task::Encrypt | Task::Decrypt | Task::Sign => key_type.cpu_us(),
+        };
+        let input_us = self.input.expose().len() / BYTES_PER_US;
+        key_us.saturating_add(u64::try_from(input_us).unwrap_or(u64::MAX))
+    }
+}
+
+fn hmac_key(job: &Job) -> hmac::Key {
+    hmac::Key::new(job.scheme.hash().hmac(), job.key.expose())
+}
+
+/// Returns the HMAC of the job's input.
+fn sign_hmac(job: &Job) -> SecretBytes {
+    let tag = hmac::sign(&hmac_key(job), job.input.expose());
+    SecretBytes::new(tag.as_ref().to_vec())
+}
+
+/// Returns whether the job's HMAC matches its input.
+fn verify_hmac(job: &Job) -> bool {
+    hmac::verify(&hmac_key(job), job.input.expose(), &job.signature).is_ok()
+}
+
+/// Returns the digest of the job's input.
+fn digest(job: &Job) -> SecretBytes {
+    let digest = job.scheme.hash().digest(job.input.expose());
+    SecretBytes::new(digest.as_ref().to_vec())
+}
+
+fn compute(jobs: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let jobs = Jobs::decode(jobs).ok()?.jobs;
+    let results = jobs.iter().map(|job| JobResult { output: job.run() });
+    let results = Results {
+        results: results.collect(),
+    };
+    Some(Zeroizing::new(results.encode_to_vec()))
+}
+
+/// Runs the valid jobs, and passes the other items' errors through.
+pub(super) fn run(
+    request: &Request<'_>,
+    jobs: Vec<Result<Job, RequestError>>,
+) -> Result<Vec<Result<Output, RequestError>>, RequestError> {
+    let cpu_us: u64 = jobs.iter().flatten().map(Job::cpu_us).sum();
+    if cpu_us > KEY_USE_US_MAX {
+        let message = "too much work for one request; send fewer batch items";
+        return Err(RequestError::invalid(message));
+    }
+    if cpu_us <= KEY_USE_INLINE_US_MAX {
+        return Ok(jobs.into_iter().map(|job| job?.result()).collect());
+    }
+    let mut parts = vec![Jobs::default()];
+    let mut part_us = 0;
+    for job in jobs.iter().flatten() {
+        if part_us > 0 && part_us + job.cpu_us() > KEY_USE_CHUNK_US_MAX {
+            parts.push(Jobs::default());
+            part_us = 0;
+        }
+        part_us += job.cpu_us();
+        if let Some(part) = parts.last_mut() {
+            part.jobs.push(job.clone());
+        }
+    }
+    let parts = parts
+        .iter()
+        .map(|part| Zeroizing::new(part.encode_to_vec()));
+    let mut results = Vec::with_capacity(jobs.len());
+    for part in request.compute_parts(COMPUTE, parts.collect())? {
+        let malformed = |_| ReadError::Malformed {
+            table: BackendRows::NAME,
+        };
+        results.extend(Results::decode(part).map_err(malformed)?.results);
+    }
+    let mut results = results.into_iter();
+    let done = jobs.into_iter().map(|job| {
+        let job = job?;
+        let output = results.next().and_then(|result| result.output);
+        output.ok_or_else(|| job.error())
+    });
+    Ok(done.collect())
+}
