@@ -136,7 +136,7 @@ async fn run_logged(
     let (publish_session, sessions) = watch::channel(None);
     let (issue, issued) = watch::channel(None);
     let stop = CancellationToken::new();
-    let once = config.exit_after_auth;
+    let exit_after_auth = config.exit_after_auth;
     let mut tasks = Tasks {
         serving: JoinSet::new(),
         writing: JoinSet::new(),
@@ -164,7 +164,7 @@ async fn run_logged(
         tasks
             .writing
             .spawn(run_until_stopped(stop.clone(), async move {
-                sinks.run(once).await;
+                sinks.run(exit_after_auth).await;
                 Ok(())
             }));
         let handler = AuthHandler {
@@ -187,14 +187,14 @@ async fn run_logged(
     let runs_program = config.template.exec.is_some();
     let (publish_templates, templates) = watch::channel(config.template.clone());
     // Start the renderer even without templates, because SIGHUP may add some.
-    if !config.template.is_empty() || config.auto_auth.is_some() && !once {
+    if !config.template.is_empty() || config.auto_auth.is_some() && !exit_after_auth {
         let lease_terminations = proxy.lease_terminations();
         let rendering = template::run(
             templates,
             proxy,
             sessions,
             lease_terminations,
-            once,
+            exit_after_auth,
             stop.clone(),
         );
         tasks.writing.spawn(async move {
@@ -217,7 +217,7 @@ async fn run_logged(
     };
     systemd::notify_ready();
     let mut result = tasks
-        .until_stopped(&mut signals, &quit, &mut reload, once)
+        .until_stopped(&mut signals, &quit, &mut reload, exit_after_auth)
         .await;
     tracing::info!(target: "tenure_agent::agent", "shutting down");
     stop.cancel();
@@ -253,11 +253,11 @@ impl Tasks {
         signals: &mut Signals,
         quit: &CancellationToken,
         reload: &mut Reloader,
-        once: bool,
+        exit_after_auth: bool,
     ) -> Result<(), RunError> {
         let mut certificate_ticks = interval(Duration::from_millis(CERTIFICATES_RELOAD_MS));
         loop {
-            if once && self.writing.is_empty() {
+            if exit_after_auth && self.writing.is_empty() {
                 tracing::info!(target: "tenure_agent::agent", "all sinks and templates are written; exiting because exit_after_auth is set");
                 return Ok(());
             }

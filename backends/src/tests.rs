@@ -141,12 +141,12 @@ fn tables_are_well_formed() {
         let name = backend.name;
         let is_sentence = |text: &str| assert!(text.ends_with('.') && text.len() > 10, "{text}");
         is_sentence(backend.help);
-        let (mut all, mut paths) = (BTreeSet::new(), backend.paths());
+        let (mut registered, mut paths) = (BTreeSet::new(), backend.paths());
         for endpoint in backend.endpoints {
             let path = endpoint.path;
             is_sentence(endpoint.help);
             assert!(
-                all.insert((path, endpoint.verb.name())),
+                registered.insert((path, endpoint.verb.name())),
                 "{name} {path}: duplicate endpoint"
             );
             let parts: Vec<_> = path.split('/').collect();
@@ -212,8 +212,8 @@ fn every_endpoint_requires_its_capability() {
                 .map(|one| format!("{:?}", one.required_capability().as_str()));
             names.collect::<Vec<_>>()
         };
-        let needed = endpoint.verb.operation(endpoint.exists.is_none());
-        let all = names(&[
+        let required_operation = endpoint.verb.operation(endpoint.exists.is_none());
+        let capabilities = names(&[
             Operation::Create,
             Operation::Read,
             Operation::Update,
@@ -222,24 +222,33 @@ fn every_endpoint_requires_its_capability() {
             Operation::Scan,
             Operation::Delete,
         ]);
-        let (needed, all_others): (Vec<_>, Vec<_>) = all
+        let (required, all_others): (Vec<_>, Vec<_>) = capabilities
             .into_iter()
-            .partition(|name| *name == names(&[needed])[0]);
+            .partition(|name| *name == names(&[required_operation])[0]);
         let sudo = match endpoint.caller {
             EndpointAuth::Sudo => ", \"sudo\"",
             _ => "",
         };
-        let (needed, others) = (needed.join(", "), all_others.join(", "));
-        assert!(is_denied(&send_with("\"deny\"")), "{path}");
+        let (required, others) = (required.join(", "), all_others.join(", "));
+        assert!(
+            is_denied(&send_with("\"deny\"")),
+            "{path} was allowed despite `deny`"
+        );
         assert!(
             is_denied(&send_with(&format!("{others}, \"sudo\""))),
-            "{path}"
+            "{path} was allowed without {required}"
         );
         if !sudo.is_empty() {
-            assert!(is_denied(&send_with(&needed)), "{path}");
+            assert!(
+                is_denied(&send_with(&required)),
+                "{path} was allowed without `sudo`"
+            );
         }
-        let allowed = send_with(&format!("{needed}{sudo}"));
-        assert!(!is_denied(&allowed), "{path}: {allowed:?}");
+        let allowed = send_with(&format!("{required}{sudo}"));
+        assert!(
+            !is_denied(&allowed),
+            "{path} was denied with {required}: {allowed:?}"
+        );
     });
 }
 

@@ -133,14 +133,14 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
     let mut clients = JoinSet::new();
     // The first worker to finish ends the CPU measurement, because the thread then only waits for
     // the last responses.
-    let ended = Rc::new(Cell::new(None));
+    let final_cpu_sample = Rc::new(Cell::new(None));
     let start_sample = tokio::task::spawn_local(async move {
         sleep_until(from.into()).await;
         CpuSample::now()
     });
     for mut worker in workers {
         let (tally, stop, last) = (Rc::clone(&tally), Rc::clone(&stop), Rc::clone(&last));
-        let mark = Rc::clone(&ended);
+        let final_sample = Rc::clone(&final_cpu_sample);
         clients.spawn_local(async move {
             while !stop.get() {
                 let began = Instant::now();
@@ -148,12 +148,13 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
                     break;
                 }
                 let result = worker.step().await;
-                let ended = Instant::now();
+                let finished = Instant::now();
                 match result {
-                    Ok(StepResult::Served) if ended >= from && ended < until => {
-                        let took = u64::try_from((ended - began).as_micros()).unwrap_or(u64::MAX);
+                    Ok(StepResult::Served) if finished >= from && finished < until => {
+                        let took =
+                            u64::try_from((finished - began).as_micros()).unwrap_or(u64::MAX);
                         tally.borrow_mut().latency.saturating_record(took.max(1));
-                        last.set(ended);
+                        last.set(finished);
                     }
                     Ok(StepResult::Served) => {}
                     Ok(StepResult::Exhausted) => stop.set(true),
@@ -163,14 +164,16 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
                     }
                 }
             }
-            mark.set(mark.get().or_else(|| Some(CpuSample::now())));
+            final_sample.set(final_sample.get().or_else(|| Some(CpuSample::now())));
         });
     }
-    while let Some(ended) = clients.join_next().await {
-        ended.map_err(|error| format!("a client task failed: {error}"))?;
+    while let Some(joined) = clients.join_next().await {
+        joined.map_err(|error| format!("a client task failed: {error}"))?;
     }
     let start_sample = start_sample.await.map_err(|error| error.to_string())?;
-    let generator_cpu = ended.get().map_or(0.0, |end| end.share_since(start_sample));
+    let generator_cpu = final_cpu_sample
+        .get()
+        .map_or(0.0, |end| end.share_since(start_sample));
     let end = if stop.get() { last.get() } else { until };
     let seconds = end.saturating_duration_since(from).as_secs_f64();
     let tally = tally.borrow();

@@ -79,7 +79,7 @@ pub async fn fill<M: Creator>(
     count: usize,
     ttl: impl Fn() -> Duration + Clone + 'static,
 ) -> Outcome<Vec<Created<M::Item>>> {
-    let (step, mut all, mut tasks) = (creators.len().max(1), Vec::new(), JoinSet::new());
+    let (step, mut items, mut tasks) = (creators.len().max(1), Vec::new(), JoinSet::new());
     for (first, mut creator) in creators.into_iter().enumerate() {
         let ttl = ttl.clone();
         tasks.spawn_local(async move {
@@ -98,13 +98,13 @@ pub async fn fill<M: Creator>(
     }
     while let Some(created) = tasks.join_next().await {
         let created = created.map_err(|error| format!("a creator task failed: {error}"))?;
-        all.extend(created.map_err(|error| format!("failed to create test data: {error}"))?);
+        items.extend(created.map_err(|error| format!("failed to create test data: {error}"))?);
     }
-    Ok(all)
+    Ok(items)
 }
 
 /// Returns up to `count` evenly spaced elements.
-pub fn sample<T: Clone>(all: &[T], count: usize) -> Vec<T> {
-    let step = (all.len() / count.max(1)).max(1);
-    all.iter().step_by(step).take(count).cloned().collect()
+pub fn sample<T: Clone>(items: &[T], count: usize) -> Vec<T> {
+    let step = (items.len() / count.max(1)).max(1);
+    items.iter().step_by(step).take(count).cloned().collect()
 }

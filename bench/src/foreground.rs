@@ -73,7 +73,7 @@ impl LookupLoad {
                     tokio::time::sleep(first).await;
                     let mut ticks = interval(every);
                     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-                    let mut ended = Instant::now();
+                    let mut finished = Instant::now();
                     for token in pool
                         .iter()
                         .cycle()
@@ -81,12 +81,12 @@ impl LookupLoad {
                     {
                         let due = ticks.tick().await.into_std();
                         // Do not count the timer's own lateness against the server.
-                        let began = if ended > due { due } else { Instant::now() };
+                        let began = if finished > due { due } else { Instant::now() };
                         if let Err(error) = calls.lookup_self(token).await {
                             stats.failed.borrow_mut().get_or_insert(error);
                         }
-                        ended = Instant::now();
-                        let took = (ended - began).as_micros();
+                        finished = Instant::now();
+                        let took = (finished - began).as_micros();
                         let took = u64::try_from(took).unwrap_or(u64::MAX).max(1);
                         stats.latency.borrow_mut().saturating_record(took);
                     }
@@ -109,11 +109,11 @@ impl LookupLoad {
         }
         let mut latency = self.stats.latency.borrow_mut();
         let quantile = |q: f64| latency.value_at_quantile(q) as f64 / 1_000.0;
-        let taken = Latency {
+        let summary = Latency {
             p50_ms: quantile(0.5),
             p99_ms: quantile(0.99),
         };
         latency.reset();
-        Ok(taken)
+        Ok(summary)
     }
 }

@@ -67,9 +67,9 @@ pub fn value(values: &MetricValues, name: &str) -> Outcome<f64> {
 /// Returns the number of requests that all nodes forwarded to the active node between two scrapes.
 pub fn forwarded(before: &[MetricValues], after: &[MetricValues], method: &str) -> u64 {
     let name = format!("tenure_requests_forwarded_total{{method=\"{method}\"}}");
-    let all =
+    let total =
         |nodes: &[MetricValues]| -> f64 { nodes.iter().filter_map(|node| node.get(&name)).sum() };
-    (all(after) - all(before)) as u64
+    (total(after) - total(before)) as u64
 }
 
 /// Returns the number of requests that each node served itself, without forwarding, between two
@@ -77,12 +77,12 @@ pub fn forwarded(before: &[MetricValues], after: &[MetricValues], method: &str) 
 pub fn served_locally(before: &[MetricValues], after: &[MetricValues], method: &str) -> Vec<u64> {
     let received_total = format!("tenure_requests_total{{method=\"{method}\",code=\"OK\"}}");
     let forwarded_total = format!("tenure_requests_forwarded_total{{method=\"{method}\"}}");
-    let own = |values: &MetricValues| {
+    let served = |values: &MetricValues| {
         let value = |name| values.get(name).copied().unwrap_or_default();
         value(&received_total) - value(&forwarded_total)
     };
     let nodes = before.iter().zip(after);
     nodes
-        .map(|(before, after)| (own(after) - own(before)) as u64)
+        .map(|(before, after)| (served(after) - served(before)) as u64)
         .collect()
 }

@@ -13,7 +13,7 @@ pub struct Row {
     /// The operation.
     pub operation: Operation,
     /// The node that received the requests.
-    pub through: TargetNode,
+    pub target_node: TargetNode,
     /// The average write volume of one request.
     pub written: WriteStats,
     /// Reads that each node of the non-TLS Tenure cluster served itself in the last round.
@@ -147,7 +147,7 @@ impl fmt::Display for Table {
                 f,
                 "| {} | {} | {} | {} | {} | {} | {} | {} | {} | {written} |",
                 row.operation,
-                row.through,
+                row.target_node,
                 rate(tenure),
                 rate(bare),
                 percent(tenure, bare),
@@ -167,7 +167,7 @@ impl fmt::Display for Table {
                 f,
                 "\n{} on the {} node: requests served by each node: {}; none were forwarded.",
                 row.operation,
-                row.through,
+                row.target_node,
                 counts.join(", ")
             )?;
         }
@@ -205,7 +205,7 @@ mod tests {
     fn generator_bound_rates_are_marked_and_their_ratios_parenthesized() {
         let row = |tenure| Row {
             operation: Operation::Create,
-            through: TargetNode::Active,
+            target_node: TargetNode::Active,
             written: WriteStats::default(),
             served_locally: Vec::new(),
             tenure: Some(tenure),

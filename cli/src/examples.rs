@@ -16,7 +16,7 @@ pub(crate) fn for_command(name: &str) -> Vec<&'static str> {
         let rest = last_invocation(example).strip_prefix(name);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    all().filter(invokes).collect()
+    all_examples().filter(invokes).collect()
 }
 
 /// Adds the examples to the help of every command under `root`.
@@ -38,7 +38,7 @@ fn append_to_help(command: Command, name: &str) -> Command {
     command.after_help(help)
 }
 
-fn all() -> impl Iterator<Item = &'static str> {
+fn all_examples() -> impl Iterator<Item = &'static str> {
     EXAMPLES.trim_end().split("\n\n")
 }
 
@@ -90,12 +90,16 @@ mod tests {
             count += examples.len();
         }
         // The hidden `man` command has one too.
-        assert_eq!(count + 1, all().count(), "an example matches no command");
+        assert_eq!(
+            count + 1,
+            all_examples().count(),
+            "an example matches no command"
+        );
     }
 
     #[test]
     fn every_example_parses() {
-        for example in all() {
+        for example in all_examples() {
             assert!(example.starts_with("# "), "no description: {example}");
             let invocations = invocations(example);
             assert!(!invocations.is_empty(), "no command: {example}");

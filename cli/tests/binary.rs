@@ -87,9 +87,9 @@ impl Setup {
     }
 
     async fn json(&self, args: &[&str]) -> Value {
-        let mut all = args.to_vec();
-        all.push("-format=json");
-        let output = self.run(&all).await;
+        let mut json_args = args.to_vec();
+        json_args.push("-format=json");
+        let output = self.run(&json_args).await;
         assert_eq!(code(&output), 0, "{}", err(&output));
         serde_json::from_slice(&output.stdout).unwrap()
     }
@@ -238,10 +238,10 @@ async fn token_lookup_accepts_stdin_file_accessor_and_argument() {
         .unwrap()
         .to_owned();
 
-    let own = setup.json(&["token", "lookup"]).await;
-    assert_eq!(own["data"]["path"], "auth/token/root");
-    assert_eq!(own["request_id"], "a-request-id");
-    assert_eq!(own["data"]["expire_time"], Value::Null);
+    let lookup = setup.json(&["token", "lookup"]).await;
+    assert_eq!(lookup["data"]["path"], "auth/token/root");
+    assert_eq!(lookup["request_id"], "a-request-id");
+    assert_eq!(lookup["data"]["expire_time"], Value::Null);
 
     let output = setup
         .run_with_input(
@@ -634,8 +634,8 @@ async fn login_stores_the_token_for_later_commands() {
     let file = setup.home.path().join(".tenure-token");
     let mode = std::fs::metadata(&file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let own = setup.json(&["token", "lookup"]).await;
-    assert_eq!(own["data"]["entity_id"], "an-entity");
+    let lookup = setup.json(&["token", "lookup"]).await;
+    assert_eq!(lookup["data"]["entity_id"], "an-entity");
 
     std::fs::remove_file(&file).unwrap();
     let others = ["-path=people/", "-format=json", "-no-store"];

@@ -193,13 +193,13 @@ fn start_clients(
 impl Clients {
     fn finish(self) -> Histories {
         self.stop.store(true, Ordering::Relaxed);
-        let mut all = Histories::new();
+        let mut merged = Histories::new();
         for thread in self.threads {
             for (key, history) in thread.join().expect("a client") {
-                all.entry(key).or_default().extend(history);
+                merged.entry(key).or_default().extend(history);
             }
         }
-        all
+        merged
     }
 }
 

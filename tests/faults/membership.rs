@@ -187,8 +187,8 @@ fn removed_node_cannot_read_or_disrupt() {
         let status = cluster.nodes[leader]
             .status()
             .map_err(|error| error.to_string())?;
-        let gone = !status.voters.contains(&id) && !status.learners.contains(&id);
-        if gone {
+        let is_removed = !status.voters.contains(&id) && !status.learners.contains(&id);
+        if is_removed {
             Ok(())
         } else {
             Err(format!("{status:?}"))

@@ -118,12 +118,22 @@ mod tests {
 
     #[test]
     fn node_may_follow_a_leader_it_did_not_vote_for() {
-        let own = "INFO x: vote saved term=3 node_id=1 committed=false\n";
+        let own_vote = "INFO x: vote saved term=3 node_id=1 committed=false\n";
         let other = "INFO x: vote saved term=3 node_id=2 committed=true\n";
         let third = "INFO x: vote saved term=3 node_id=3 committed=true\n";
-        assert!(check_logs(&[("n1.0.err", &format!("{own}{other}")), ("n2.0.err", other)]).is_ok());
         assert!(
-            check_logs(&[("n1.0.err", &format!("{own}{other}")), ("n2.0.err", third)]).is_err()
+            check_logs(&[
+                ("n1.0.err", &format!("{own_vote}{other}")),
+                ("n2.0.err", other)
+            ])
+            .is_ok()
+        );
+        assert!(
+            check_logs(&[
+                ("n1.0.err", &format!("{own_vote}{other}")),
+                ("n2.0.err", third)
+            ])
+            .is_err()
         );
     }
 

@@ -178,9 +178,9 @@ impl Store {
         let mut removed = Vec::new();
         let mut tokens = vec![*token];
         while let Some(token) = tokens.pop() {
-            let own = self.by_token.get(&token).copied();
+            let token_entry = self.by_token.get(&token).copied();
             let owned = self.by_owner.get(&token).into_iter().flatten().copied();
-            for key in own.into_iter().chain(owned).collect::<Vec<_>>() {
+            for key in token_entry.into_iter().chain(owned).collect::<Vec<_>>() {
                 let Some(entry) = self.remove(&key) else {
                     continue;
                 };
@@ -207,8 +207,8 @@ impl Store {
                 slot.entry.owner = None;
             }
         }
-        let own = self.by_token.get(token).copied();
-        let keys = own.into_iter().chain(leases).collect::<Vec<_>>();
+        let token_entry = self.by_token.get(token).copied();
+        let keys = token_entry.into_iter().chain(leases).collect::<Vec<_>>();
         keys.iter().filter_map(|key| self.remove(key)).collect()
     }
 

@@ -53,8 +53,8 @@ impl Draft {
         warnings: &mut Vec<String>,
     ) -> Result<(), ConfigError> {
         let mut section = section.with(&keys::CLUSTER);
-        if let Some(set) = section.parse("address", addresses)? {
-            self.addresses = Some(set.value);
+        if let Some(configured) = section.parse("address", addresses)? {
+            self.addresses = Some(configured.value);
         }
         for (key, slot) in [
             ("ca_cert", &mut self.ca_cert),
@@ -63,14 +63,20 @@ impl Draft {
             ("client_key", &mut self.client_key),
         ] {
             let path = section.parse(key, |value| as_string(value).map(PathBuf::from))?;
-            override_with(slot, path.map(|set| set.value));
+            override_with(slot, path.map(|configured| configured.value));
         }
         let name = section.parse("tls_server_name", as_string)?;
-        override_with(&mut self.tls_server_name, name.map(|set| set.value));
+        override_with(
+            &mut self.tls_server_name,
+            name.map(|configured| configured.value),
+        );
         if let Some(retry) = section.block("retry")? {
             let mut retry = retry.with(&keys::RETRY);
             let retries = retry.parse("num_retries", as_retries)?;
-            override_with(&mut self.never_retry, retries.map(|set| set.value));
+            override_with(
+                &mut self.never_retry,
+                retries.map(|configured| configured.value),
+            );
             retry.finish(warnings)?;
         }
         section.finish(warnings)

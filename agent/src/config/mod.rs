@@ -150,10 +150,12 @@ impl Draft {
         let level = options::from_env(env, "LOG_LEVEL", LogLevel::parse)?;
         let format = options::from_env(env, "LOG_FORMAT", LogFormat::parse)?;
         let format = options.log_format.or(format);
-        let format = format.or(self.log_format.map(|set| set.value));
+        let format = format.or(self.log_format.map(|configured| configured.value));
         let cluster = self.cluster.finish(options, env)?;
-        let exit_after_auth =
-            options.exit_after_auth || self.exit_after_auth.is_some_and(|set| set.value);
+        let exit_after_auth = options.exit_after_auth
+            || self
+                .exit_after_auth
+                .is_some_and(|configured| configured.value);
         if exit_after_auth && self.auto_auth.is_none() && self.template.is_empty() {
             return Err(ConfigError::Missing {
                 key: "exit_after_auth",
@@ -177,7 +179,7 @@ impl Draft {
                 level: options
                     .log_level
                     .or(level)
-                    .or(self.log_level.map(|set| set.value))
+                    .or(self.log_level.map(|configured| configured.value))
                     .unwrap_or(LogLevel::Info),
                 // Default to the log format of Vault Agent.
                 format: match format {
@@ -189,7 +191,7 @@ impl Draft {
             auto_auth: self.auto_auth,
             proxy: self.proxy,
             template: self.template,
-            pid_file: self.pid_file.map(|set| set.value),
+            pid_file: self.pid_file.map(|configured| configured.value),
             exit_after_auth,
             warnings: self.warnings,
         })

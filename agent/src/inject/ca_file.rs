@@ -11,7 +11,7 @@ use super::values::Defaults;
 #[derive(Debug)]
 pub(super) struct ReloadingDefaults {
     ca_file: Option<PathBuf>,
-    latest: Mutex<Defaults>,
+    last_loaded: Mutex<Defaults>,
 }
 
 impl ReloadingDefaults {
@@ -23,20 +23,26 @@ impl ReloadingDefaults {
             }
             load(path, &mut defaults)?;
         }
-        let latest = Mutex::new(defaults);
-        Ok(Self { ca_file, latest })
+        let last_loaded = Mutex::new(defaults);
+        Ok(Self {
+            ca_file,
+            last_loaded,
+        })
     }
 
     /// Reads the CA file again and returns the defaults. If the file has become unusable, its
     /// previous contents stay in use.
     pub(super) fn reload(&self) -> Defaults {
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_loaded = self
+            .last_loaded
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if let Some(path) = &self.ca_file
-            && let Err(error) = load(path, &mut latest)
+            && let Err(error) = load(path, &mut last_loaded)
         {
             tracing::warn!(%error, "failed to reload the CA file; using its previous contents");
         }
-        latest.clone()
+        last_loaded.clone()
     }
 }
 

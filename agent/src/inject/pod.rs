@@ -13,7 +13,7 @@ use super::{account, container, table};
 fn is_pod(pod: &Value) -> bool {
     let is_list = |name: &str| match &pod["spec"][name] {
         Value::Null => true,
-        Value::Array(all) => all.iter().all(Value::is_object),
+        Value::Array(items) => items.iter().all(Value::is_object),
         _ => false,
     };
     pod["spec"].is_object()
@@ -86,12 +86,12 @@ pub(super) fn inject(
         }
     }
     if !starting.is_empty() {
-        let own = list(&patched, "initContainers");
-        let all = match annotations.flag(&table::INIT_FIRST) {
-            true => [starting.as_slice(), own].concat(),
-            false => [own, starting.as_slice()].concat(),
+        let existing = list(&patched, "initContainers");
+        let init_containers = match annotations.flag(&table::INIT_FIRST) {
+            true => [starting.as_slice(), existing].concat(),
+            false => [existing, starting.as_slice()].concat(),
         };
-        patched["spec"]["initContainers"] = all.into();
+        patched["spec"]["initContainers"] = init_containers.into();
     }
     share_processes(&mut patched, annotations)?;
     patched["metadata"]["annotations"][format!("{}{}", PREFIXES[0], table::STATUS.name)] =
@@ -100,9 +100,9 @@ pub(super) fn inject(
 }
 
 fn append(pod: &mut Value, name: &str, values: Vec<Value>) {
-    let mut all = list(pod, name).to_vec();
-    all.extend(values);
-    pod["spec"][name] = all.into();
+    let mut items = list(pod, name).to_vec();
+    items.extend(values);
+    pod["spec"][name] = items.into();
 }
 
 fn in_memory(name: &str) -> Value {
@@ -151,15 +151,15 @@ fn target_containers(
     annotations: &Annotations<'_>,
 ) -> Result<Vec<String>, AnnotationError> {
     let containers = list(pod, "containers").iter();
-    let all: Vec<&str> = containers
+    let container_names: Vec<&str> = containers
         .filter_map(|item| item["name"].as_str())
         .collect();
     let Some(chosen) = annotations.configured(&table::INJECT_CONTAINERS) else {
-        return Ok(all.into_iter().map(str::to_owned).collect());
+        return Ok(container_names.into_iter().map(str::to_owned).collect());
     };
     let chosen = chosen.split(',').map(str::trim);
     let chosen: Vec<&str> = chosen.filter(|name| !name.is_empty()).collect();
-    match chosen.iter().find(|name| !all.contains(name)) {
+    match chosen.iter().find(|name| !container_names.contains(name)) {
         None => Ok(chosen.into_iter().map(str::to_owned).collect()),
         Some(unknown) => {
             let problem = format!("the pod has no container {unknown:?}");
@@ -174,9 +174,9 @@ fn mount(
     mounts: &[Value],
     annotations: &Annotations<'_>,
 ) -> Result<(), AnnotationError> {
-    let mut all = item["volumeMounts"].as_array().cloned().unwrap_or_default();
+    let mut volume_mounts = item["volumeMounts"].as_array().cloned().unwrap_or_default();
     for mount in mounts {
-        if all
+        if volume_mounts
             .iter()
             .any(|other| other["mountPath"] == mount["mountPath"])
         {
@@ -186,9 +186,9 @@ fn mount(
             );
             return Err(annotations.error(&table::SECRET_VOLUME_PATH, None, problem));
         }
-        all.push(mount.clone());
+        volume_mounts.push(mount.clone());
     }
-    item["volumeMounts"] = all.into();
+    item["volumeMounts"] = volume_mounts.into();
     Ok(())
 }
 
@@ -197,11 +197,11 @@ fn share_processes(pod: &mut Value, annotations: &Annotations<'_>) -> Result<(),
         return Ok(());
     }
     let share = annotations.flag(&table::SHARE_PROCESSES);
-    let own = &mut pod["spec"]["shareProcessNamespace"];
-    if share && *own == false {
+    let pod_setting = &mut pod["spec"]["shareProcessNamespace"];
+    if share && *pod_setting == false {
         let problem = "conflicts with shareProcessNamespace: false in the pod spec";
         return Err(annotations.error(&table::SHARE_PROCESSES, None, problem));
     }
-    *own = share.into();
+    *pod_setting = share.into();
     Ok(())
 }

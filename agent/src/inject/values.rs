@@ -119,8 +119,8 @@ impl<'a> Annotations<'a> {
 
     /// Returns the pod's value, or else the injector's default. `None` means the built-in default.
     pub(super) fn configured(&self, annotation: &Annotation) -> Option<&str> {
-        let own = self.pod_value(annotation, None);
-        own.or_else(|| self.defaults.get(annotation))
+        let from_pod = self.pod_value(annotation, None);
+        from_pod.or_else(|| self.defaults.get(annotation))
     }
 
     /// Returns the effective value, or an empty string if there is none.
@@ -152,8 +152,8 @@ impl<'a> Annotations<'a> {
 
     /// Returns the value for one secret, falling back to the effective value for all secrets.
     pub(super) fn for_secret(&self, annotation: &Annotation, name: &str) -> &str {
-        let own = self.pod_value(annotation, Some(name));
-        own.unwrap_or_else(|| self.text(annotation))
+        let from_pod = self.pod_value(annotation, Some(name));
+        from_pod.unwrap_or_else(|| self.text(annotation))
     }
 
     /// Returns the value for one secret as a boolean.
@@ -176,8 +176,8 @@ impl<'a> Annotations<'a> {
     /// Returns the full name and the secret's name of each per-secret annotation.
     pub(super) fn secret_annotations(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let is_per_secret = |name: &str| {
-            let mut all = ALL.iter().filter(|candidate| candidate.name == name);
-            all.any(|candidate| {
+            let mut same_name = ALL.iter().filter(|candidate| candidate.name == name);
+            same_name.any(|candidate| {
                 matches!(
                     candidate.suffix,
                     Suffix::SecretName | Suffix::OptionalSecretName

@@ -72,8 +72,8 @@ impl ProxyConfig {
         mut section: Section,
         warnings: &mut Vec<String>,
     ) -> Result<(), ConfigError> {
-        if let Some(set) = section.parse("use_auto_auth_token", token_use)? {
-            self.token = self.token.max(set.value);
+        if let Some(configured) = section.parse("use_auto_auth_token", token_use)? {
+            self.token = self.token.max(configured.value);
         }
         section.finish(warnings)
     }
@@ -154,7 +154,7 @@ impl AgentListener {
         Ok(Self {
             edge: draft.build(None),
             requires_header,
-            metrics_only: metrics_only.is_some_and(|set| set.value),
+            metrics_only: metrics_only.is_some_and(|configured| configured.value),
             enable_quit,
         })
     }

@@ -159,8 +159,8 @@ fn edge(metrics: &Arc<Metrics>) -> Edge {
     }
     methods.add("/grpc.health.v1.Health/Check");
     methods.add_patterns(api::PATTERNS.into_iter().chain(["/v1/{path...}"]), |path| {
-        let own = api::PATTERNS.into_iter().find(|pattern| *pattern == path);
-        own.unwrap_or("/v1/{path...}")
+        let agent_route = api::PATTERNS.into_iter().find(|pattern| *pattern == path);
+        agent_route.unwrap_or("/v1/{path...}")
     });
     Edge {
         metrics: Arc::clone(metrics),

@@ -209,12 +209,12 @@ impl Proxy {
         (path, method): (&str, &Method),
     ) -> RequestToken {
         info!(target: LOG, path, %method, "received request");
-        let own = request_token::own_token(request.headers());
-        let session = match (token, &own) {
+        let client_token = request_token::own_token(request.headers());
+        let session = match (token, &client_token) {
             (TokenUse::Never, _) | (TokenUse::IfMissing, Some(_)) => None,
             (TokenUse::IfMissing, None) | (TokenUse::Always, _) => self.0.sessions.borrow().clone(),
         };
-        match (session, own) {
+        match (session, client_token) {
             (Some(session), _) => {
                 debug!(target: LOG, path, %method, "using auto auth token");
                 request_token::set_token(request.headers_mut(), &session.token);
@@ -224,7 +224,7 @@ impl Proxy {
                 request_token::remove_token(request.headers_mut());
                 RequestToken::Anonymous
             }
-            (None, Some(own)) => RequestToken::Own(own),
+            (None, Some(client_token)) => RequestToken::Own(client_token),
             (None, None) => RequestToken::Anonymous,
         }
     }
@@ -255,11 +255,11 @@ impl Proxy {
         }
         let deadline = request.extensions().get::<Deadline>();
         let requested_at = Instant::now();
-        let latest = requested_at + Duration::from_millis(FORWARD_MS_MAX);
+        let max_deadline = requested_at + Duration::from_millis(FORWARD_MS_MAX);
         let mut exchange = Exchange {
             protocol,
             requested_at,
-            until: deadline.map_or(latest, |deadline| deadline.0.min(latest)),
+            until: deadline.map_or(max_deadline, |deadline| deadline.0.min(max_deadline)),
             request,
             plan,
             caller,

@@ -21,8 +21,8 @@ impl PidFile {
 impl Drop for PidFile {
     fn drop(&mut self) {
         // Another agent may have overwritten it since.
-        let own = format!("{}\n", std::process::id());
-        if std::fs::read_to_string(&self.0).is_ok_and(|text| text == own) {
+        let own_pid_line = format!("{}\n", std::process::id());
+        if std::fs::read_to_string(&self.0).is_ok_and(|text| text == own_pid_line) {
             let _ = std::fs::remove_file(&self.0);
         }
     }

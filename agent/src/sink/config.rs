@@ -163,7 +163,7 @@ impl SinkConfig {
         section.finish(warnings)?;
         Ok(Self {
             file,
-            wrap_ttl: wrap_ttl.map(|set| set.value),
+            wrap_ttl: wrap_ttl.map(|configured| configured.value),
             encryption,
         })
     }
@@ -220,11 +220,11 @@ impl EncryptionConfig {
             return Err(section.error_at(kind.origin, "dh_type", problem));
         }
         let aad = match variable {
-            Some(set) => std::env::var(&set.value).map_err(|_| {
-                let problem = format!("environment variable {} is not set", set.value);
-                section.error_at(set.origin, "aad_env_var", problem)
+            Some(configured) => std::env::var(&configured.value).map_err(|_| {
+                let problem = format!("environment variable {} is not set", configured.value);
+                section.error_at(configured.origin, "aad_env_var", problem)
             })?,
-            None => aad.map(|set| set.value).unwrap_or_default(),
+            None => aad.map(|configured| configured.value).unwrap_or_default(),
         };
         Ok(Some(Self {
             public_key,

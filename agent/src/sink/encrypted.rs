@@ -27,18 +27,18 @@ struct PublicKey {
 
 /// Encrypts `text` to the public key in the configured file.
 pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret, String> {
-    let theirs = public_key(&config.public_key)
+    let reader_public = public_key(&config.public_key)
         .map_err(|problem| format!("{}: {problem}", config.public_key.display()))?;
     let failed = |_| "failed to encrypt the token".to_owned();
     // Use a new ephemeral key each time, so that a later compromise of the agent cannot decrypt
     // earlier files.
-    let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(failed)?;
-    let public = own.compute_public_key().map_err(failed)?;
+    let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(failed)?;
+    let public = private.compute_public_key().map_err(failed)?;
     let public = public.as_ref();
-    let peer = UnparsedPublicKey::new(&X25519, theirs.as_slice());
-    let key = agree_ephemeral(own, peer, "invalid public key", |secret| {
+    let peer = UnparsedPublicKey::new(&X25519, reader_public.as_slice());
+    let key = agree_ephemeral(private, peer, "invalid public key", |secret| {
         Ok(match config.derives_key {
-            true => derive(secret, public, &theirs),
+            true => derive(secret, public, &reader_public),
             false => Zeroizing::new(<[u8; KEY_BYTES]>::try_from(secret).unwrap_or_default()),
         })
     })
@@ -47,9 +47,9 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
     fill(&mut nonce).map_err(failed)?;
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_slice()).map_err(failed)?);
     let mut payload = Zeroizing::new(text.expose().as_bytes().to_vec());
-    let (aad, by) = (Aad::from(config.aad.as_bytes()), Nonce::from(&nonce));
+    let (aad, aead_nonce) = (Aad::from(config.aad.as_bytes()), Nonce::from(&nonce));
     cipher
-        .seal_in_place_append_tag(by, aad, &mut *payload)
+        .seal_in_place_append_tag(aead_nonce, aad, &mut *payload)
         .map_err(failed)?;
     let envelope = json!({
         "curve25519_public_key": STANDARD.encode(public),
@@ -96,12 +96,12 @@ mod tests {
     fn decrypt(reader: &PrivateKey, derives_key: bool, aad: &str, text: &str) -> Option<String> {
         let envelope: serde_json::Value = serde_json::from_str(text).unwrap();
         let part = |name: &str| STANDARD.decode(envelope[name].as_str().unwrap()).unwrap();
-        let theirs = part("curve25519_public_key");
-        let own = reader.compute_public_key().unwrap();
-        let peer = UnparsedPublicKey::new(&X25519, &theirs);
+        let agent_public = part("curve25519_public_key");
+        let reader_public = reader.compute_public_key().unwrap();
+        let peer = UnparsedPublicKey::new(&X25519, &agent_public);
         let key = agree(reader, peer, (), |secret| {
             Ok(match derives_key {
-                true => derive(secret, own.as_ref(), &theirs).to_vec(),
+                true => derive(secret, reader_public.as_ref(), &agent_public).to_vec(),
                 false => secret.to_vec(),
             })
         });

@@ -54,7 +54,7 @@ impl SinkServer {
     }
 
     /// Writes each new token. If `once` is set, returns after the first.
-    pub(crate) async fn run(mut self, once: bool) {
+    pub(crate) async fn run(mut self, exit_after_write: bool) {
         tracing::info!("starting sink server");
         let mut number = 0;
         while self.issued.changed().await.is_ok() {
@@ -72,7 +72,7 @@ impl SinkServer {
             }
             tokio::select! {
                 () = async { while writing.join_next().await.is_some() {} } => {
-                    if once {
+                    if exit_after_write {
                         return;
                     }
                 }

@@ -46,8 +46,8 @@ pub(super) async fn supervise(
     loop {
         let current = tokio::select! {
             () = stop.cancelled() => return Ok(0),
-            set = variables.wait_for(Option::is_some) => match set {
-                Ok(set) => set.clone().unwrap_or_default(),
+            rendered = variables.wait_for(Option::is_some) => match rendered {
+                Ok(rendered) => rendered.clone().unwrap_or_default(),
                 Err(_) => return Ok(0),
             },
         };

@@ -166,8 +166,8 @@ impl TemplateConfig {
     }
 }
 
-fn value<T>(set: Option<Configured<T>>) -> Option<T> {
-    set.map(|set| set.value)
+fn value<T>(configured: Option<Configured<T>>) -> Option<T> {
+    configured.map(|configured| configured.value)
 }
 
 fn path(value: &Value) -> Result<PathBuf, String> {
@@ -256,8 +256,8 @@ fn file_template(
     })
 }
 
-fn timeout_or_default(set: Option<Configured<Duration>>) -> Duration {
-    value(set).unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS))
+fn timeout_or_default(configured: Option<Configured<Duration>>) -> Duration {
+    value(configured).unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS))
 }
 
 /// Parses a command. A string, or a list of one string, runs in a shell. A list that only names a

@@ -74,7 +74,7 @@ pub async fn run<U: Upstream>(
     upstream: U,
     sessions: Sessions,
     terminations: broadcast::Receiver<Arc<str>>,
-    once: bool,
+    exit_after_render: bool,
     stop: CancellationToken,
 ) -> Result<RenderExit, TemplateError> {
     let config = configs.borrow_and_update().clone();
@@ -103,7 +103,7 @@ pub async fn run<U: Upstream>(
     tracing::info!(target: LOG, "starting template server");
     let code = tokio::select! {
         code = &mut child => code,
-        rendered = renderer.render(sessions, terminations, once && !runs, &stop) => {
+        rendered = renderer.render(sessions, terminations, exit_after_render && !runs, &stop) => {
             if !runs {
                 return rendered;
             }
@@ -122,7 +122,7 @@ impl<U: Upstream> Renderer<U> {
         &mut self,
         mut sessions: Sessions,
         mut terminations: broadcast::Receiver<Arc<str>>,
-        once: bool,
+        exit_after_render: bool,
         stop: &CancellationToken,
     ) -> Result<RenderExit, TemplateError> {
         // Wait for a token, without which every read would be denied.
@@ -142,8 +142,8 @@ impl<U: Upstream> Renderer<U> {
             if let Some(failure) = self.failure.take() {
                 return Err(TemplateError::Failed(failure));
             }
-            let all = self.jobs.iter().all(|job| job.done);
-            if once && all && self.running.is_none() {
+            let all_rendered = self.jobs.iter().all(|job| job.done);
+            if exit_after_render && all_rendered && self.running.is_none() {
                 return Ok(RenderExit::Rendered);
             }
             let next = self.store.start(Instant::now());
@@ -151,8 +151,8 @@ impl<U: Upstream> Renderer<U> {
             let next = dues.min();
             tokio::select! {
                 () = stop.cancelled() => return Ok(RenderExit::Stopped),
-                event = self.store.next_event() => self.handle_event(event, once),
-                result = finished(&mut self.running) => self.finish_command(result, once),
+                event = self.store.next_event() => self.handle_event(event, exit_after_render),
+                result = finished(&mut self.running) => self.finish_command(result, exit_after_render),
                 Ok(()) = self.configs.changed() => self.reload(),
                 Ok(()) = sessions.changed() => {
                     let old = std::mem::replace(&mut login, sessions.borrow().clone());
@@ -193,7 +193,7 @@ impl<U: Upstream> Renderer<U> {
         }
     }
 
-    fn handle_event(&mut self, event: FetchEvent, once: bool) {
+    fn handle_event(&mut self, event: FetchEvent, exit_after_render: bool) {
         match event {
             FetchEvent::Unchanged => {}
             FetchEvent::Changed(query) => {
@@ -215,7 +215,7 @@ impl<U: Upstream> Renderer<U> {
                 {
                     let failure = format!("{query}: {problem}, after {failures} attempts");
                     self.failure = Some(failure);
-                } else if once && failures == 1 {
+                } else if exit_after_render && failures == 1 {
                     tracing::info!(target: LOG, "waiting for {query} before exiting");
                 }
             }
@@ -301,8 +301,8 @@ impl<U: Upstream> Renderer<U> {
                 (job.done, job.backoff) = (true, backoff());
                 let text = OsString::from_vec(text);
                 let before = self.variables.insert(name.clone(), text.clone());
-                let all = self.jobs.iter().all(|job| job.done || !job.is_variable());
-                if before != Some(text) && all {
+                let variables_rendered = self.jobs.iter().all(|job| job.done || !job.is_variable());
+                if before != Some(text) && variables_rendered {
                     let variables = self.variables.clone();
                     self.variables_sender.send_replace(Some(variables));
                 }
@@ -324,14 +324,14 @@ impl<U: Upstream> Renderer<U> {
         }
     }
 
-    fn finish_command(&mut self, result: Result<(), String>, once: bool) {
+    fn finish_command(&mut self, result: Result<(), String>, exit_after_render: bool) {
         let Some((command, _)) = self.running.take() else {
             return;
         };
         if let Err(problem) = result {
             let name = command.name();
             tracing::error!(target: LOG, "command {name}: {problem}");
-            if once {
+            if exit_after_render {
                 // Report the failure through the agent's exit status.
                 self.failure = Some(format!("command {name}: {problem}"));
             }

@@ -112,7 +112,7 @@ fn read(text: &str) -> Result<TemplateConfig, ConfigError> {
 
 impl Agent {
     /// Starts the renderer. `@` in `config` stands for the test's directory.
-    fn start(fake: &FakeUpstream, once: bool, config: &str) -> Self {
+    fn start(fake: &FakeUpstream, exit_after_render: bool, config: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let config = read(&config.replace('@', dir.path().to_str().unwrap())).unwrap();
         let client = Client::builder()
@@ -135,7 +135,7 @@ impl Agent {
                 upstream,
                 sessions,
                 terminated,
-                once,
+                exit_after_render,
                 stopped,
             )
             .await

@@ -50,8 +50,9 @@ fn with_issuer<T>(
     record: &CredentialRecord,
     f: impl FnOnce(&CredentialHooks, &Scope<'_>) -> Result<T, RequestError>,
 ) -> Result<T, RequestError> {
-    let gone = || RequestError::invalid("the mount that issued the credential no longer exists");
-    with_hooks(context, record.mount, f)?.ok_or_else(gone)?
+    let mount_missing =
+        || RequestError::invalid("the mount that issued the credential no longer exists");
+    with_hooks(context, record.mount, f)?.ok_or_else(mount_missing)?
 }
 
 /// Returns the hooks of the mount's backend, if it issues external credentials.

@@ -242,10 +242,10 @@ mod tests {
         // A nonexistent user is locked but not listed.
         fail(&mut world, "auth/one/login/zed", LOGIN_FAILURES_MAX);
         let user = |accessor: &String, name: &str| (accessor.clone(), name.to_owned());
-        let mut all = vec![user(&one, "ann"), user(&one, "bob"), user(&two, "cid")];
-        all.sort();
+        let mut expected = vec![user(&one, "ann"), user(&one, "bob"), user(&two, "cid")];
+        expected.sort();
         for limit in 1..5 {
-            assert_eq!(locked(&mut world, None, limit), all);
+            assert_eq!(locked(&mut world, None, limit), expected);
         }
         let in_second_mount = locked(&mut world, Some(&two), 1);
         assert_eq!(in_second_mount, [user(&two, "cid")]);

@@ -104,8 +104,8 @@ fn entities_and_aliases_are_managed() {
     let path = format!("identity/entity-alias/id/{}", alias["id"].as_str().unwrap());
     let change = json!({"custom_metadata": {"k": "v"}});
     world.write(&path, change).unwrap();
-    let shown = world.read(&path).unwrap();
-    assert_eq!(shown["custom_metadata"], json!({"k": "v"}));
+    let response = world.read(&path).unwrap();
+    assert_eq!(response["custom_metadata"], json!({"k": "v"}));
     world
         .write("identity/entity", json!({"name": "bob"}))
         .unwrap();

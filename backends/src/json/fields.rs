@@ -373,9 +373,9 @@ mod tests {
 
     #[test]
     fn last_duplicate_field_wins() {
-        let mut all = fields(r#"{"b":0,"a":1,"a":"x","a":2}"#);
-        assert_eq!(all.integer("a").ok().flatten(), Some(2));
-        assert_eq!(all.to_json(), r#"{"b":0}"#);
+        let mut parsed = fields(r#"{"b":0,"a":1,"a":"x","a":2}"#);
+        assert_eq!(parsed.integer("a").ok().flatten(), Some(2));
+        assert_eq!(parsed.to_json(), r#"{"b":0}"#);
     }
 
     #[test]
@@ -429,26 +429,26 @@ mod tests {
 
     #[test]
     fn types_are_coerced_leniently() {
-        let mut all = fields(
+        let mut parsed = fields(
             r#"{"n":"7","m":7,"big":12345678901234567890123,"b":"true","c":false,"one":"a,b",
                 "many":["a",1],"map":{"a":1,"b":true,"c":"x","d":12345678901234567890123},"bad":[[]]}"#,
         );
-        assert_eq!(all.count("n").ok().flatten(), Some(7));
-        assert_eq!(all.count("m").ok().flatten(), Some(7));
+        assert_eq!(parsed.count("n").ok().flatten(), Some(7));
+        assert_eq!(parsed.count("m").ok().flatten(), Some(7));
         assert_eq!(
-            all.text("big").ok().as_deref(),
+            parsed.text("big").ok().as_deref(),
             Some("12345678901234567890123")
         );
-        assert_eq!(all.flag("b").ok().flatten(), Some(true));
-        assert_eq!(all.flag("c").ok().flatten(), Some(false));
-        assert_eq!(all.texts("one").unwrap_or_default(), ["a,b"]);
-        assert_eq!(all.texts("many").unwrap_or_default(), ["a", "1"]);
-        let map = all.text_map("map").unwrap_or_default();
+        assert_eq!(parsed.flag("b").ok().flatten(), Some(true));
+        assert_eq!(parsed.flag("c").ok().flatten(), Some(false));
+        assert_eq!(parsed.texts("one").unwrap_or_default(), ["a,b"]);
+        assert_eq!(parsed.texts("many").unwrap_or_default(), ["a", "1"]);
+        let map = parsed.text_map("map").unwrap_or_default();
         let (keys, values): (Vec<_>, Vec<_>) = map.into_iter().unzip();
         assert_eq!(keys, ["a", "b", "c", "d"]);
         assert_eq!(values, ["1", "true", "x", "12345678901234567890123"]);
-        assert!(all.texts("bad").is_err());
-        assert!(all.text("absent").is_ok_and(|text| text.is_empty()));
+        assert!(parsed.texts("bad").is_err());
+        assert!(parsed.text("absent").is_ok_and(|text| text.is_empty()));
         for invalid in ["\"many\"", "-1", "4294967296"] {
             let body = format!(r#"{{"a":{invalid}}}"#);
             assert!(fields(&body).count("a").is_err(), "{invalid}");
@@ -461,12 +461,12 @@ mod tests {
 
     #[test]
     fn unused_fields_keep_the_name_of_their_object() {
-        let mut all = fields(r#"{"a":{"b":1,"c":"x"},"known":1,"zeta":{}}"#);
-        let mut inner = all.fields("a").ok().unwrap();
+        let mut parsed = fields(r#"{"a":{"b":1,"c":"x"},"known":1,"zeta":{}}"#);
+        let mut inner = parsed.fields("a").ok().unwrap();
         assert!(matches!(inner.integer("b"), Ok(Some(1))));
-        all.restore_unused("a", inner);
-        assert!(all.text("known").is_ok());
-        let unused: Vec<_> = all.unused().collect();
+        parsed.restore_unused("a", inner);
+        assert!(parsed.text("known").is_ok());
+        let unused: Vec<_> = parsed.unused().collect();
         assert_eq!(unused, [("a.c", "\"x\""), ("zeta", "{}")]);
         assert!(fields(r#"{"a":1}"#).fields("a").is_err());
     }

@@ -89,14 +89,14 @@ impl Policy {
             let problem = format!("must have at most {PASSWORD_RULES_MAX} rules");
             return Err(invalid_policy(problem));
         }
-        let all = self.charset();
-        if all.is_empty() || all.len() > PASSWORD_CHARSET_MAX {
+        let charset = self.charset();
+        if charset.is_empty() || charset.len() > PASSWORD_CHARSET_MAX {
             let problem = format!(
                 "the rules must contain 1 to {PASSWORD_CHARSET_MAX} distinct characters in total"
             );
             return Err(invalid_policy(problem));
         }
-        if all.iter().any(|character| character.is_control()) {
+        if charset.iter().any(|character| character.is_control()) {
             return Err(invalid_policy("a charset contains a control character"));
         }
         if self.rules.iter().any(|rule| rule.charset.is_empty()) {
@@ -113,21 +113,21 @@ impl Policy {
 
     /// Returns the distinct characters of all rules.
     fn charset(&self) -> Vec<char> {
-        let all = self
+        let characters = self
             .rules
             .iter()
             .flat_map(|rule| rule.charset.iter().copied());
-        all.collect::<BTreeSet<_>>().into_iter().collect()
+        characters.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Generates a password, uniformly among those that satisfy the rules. If the rules are so
     /// strict that random candidates keep failing, it picks the required characters first and
     /// shuffles.
     pub fn generate(&self, random: &mut dyn Random) -> Secret<String> {
-        let all = self.charset();
+        let charset = self.charset();
         for _ in 0..PASSWORD_ATTEMPTS_MAX {
             let candidate: Vec<_> = (0..self.length)
-                .filter_map(|_| random_char(&all, random))
+                .filter_map(|_| random_char(&charset, random))
                 .collect();
             if self.rules.iter().all(|rule| rule.is_met(&candidate)) {
                 return Secret::new(candidate.into_iter().collect());
@@ -139,7 +139,7 @@ impl Policy {
                 .extend((0..rule.min_chars).filter_map(|_| random_char(&rule.charset, random)));
         }
         while candidate.len() < self.length {
-            candidate.extend(random_char(&all, random));
+            candidate.extend(random_char(&charset, random));
         }
         for last in (1..candidate.len()).rev() {
             let other = below(random, u8::try_from(last + 1).unwrap_or(u8::MAX));
@@ -252,8 +252,11 @@ rule "charset" {
                 let password = policy.generate(&mut random).expose().clone();
                 let characters: Vec<_> = password.chars().collect();
                 assert_eq!(characters.len(), policy.length, "{password}");
-                let all = policy.charset();
-                assert!(characters.iter().all(|one| all.contains(one)), "{password}");
+                let charset = policy.charset();
+                assert!(
+                    characters.iter().all(|one| charset.contains(one)),
+                    "{password}"
+                );
                 let is_met = |rule: &Rule| rule.is_met(&characters);
                 assert!(policy.rules.iter().all(is_met), "{password}");
                 passwords.insert(password);

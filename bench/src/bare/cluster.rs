@@ -154,7 +154,7 @@ impl BareCluster {
     }
 
     /// Returns the index of the active node or of a standby.
-    async fn node(&self, through: TargetNode) -> Outcome<usize> {
+    async fn node(&self, target_node: TargetNode) -> Outcome<usize> {
         wait_until("a bare node is active", WAIT_TIMEOUT, async || {
             for (index, node) in self.nodes.iter().enumerate() {
                 let status = node.client().await?.get_status(GetStatusRequest {}).await;
@@ -162,7 +162,7 @@ impl BareCluster {
                     .map_err(|status| status.to_string())?
                     .into_inner()
                     .active;
-                if active == (through == TargetNode::Active) {
+                if active == (target_node == TargetNode::Active) {
                     return Ok(index);
                 }
             }
@@ -178,11 +178,11 @@ impl BareCluster {
     pub async fn measure(
         &self,
         call: BareRequest,
-        through: TargetNode,
+        target_node: TargetNode,
         clients: usize,
         window: Window,
     ) -> Outcome<Sample> {
-        let node = &self.nodes[self.node(through).await?];
+        let node = &self.nodes[self.node(target_node).await?];
         let channels = connect(&node.endpoint()?, clients).await?;
         let workers = (0..clients).map(|number| BareWorker {
             bare: BareServiceClient::new(channels[number % channels.len()].clone()),

@@ -115,8 +115,11 @@ impl Cluster {
                 let response = http.json(Method::GET, path, &self.root, &Value::Null).await;
                 let response = response?;
                 let servers = response["data"]["config"]["servers"].as_array();
-                let voters = servers.map_or(0, |all| {
-                    all.iter().filter(|one| one["voter"] == true).count()
+                let voters = servers.map_or(0, |servers| {
+                    servers
+                        .iter()
+                        .filter(|server| server["voter"] == true)
+                        .count()
                 });
                 match voters == expected {
                     true => Ok(()),

@@ -50,12 +50,12 @@ impl OpenBao {
     pub async fn measure(
         &self,
         operation: Operation,
-        through: TargetNode,
+        target_node: TargetNode,
         clients: usize,
         window: Window,
     ) -> Outcome<Sample> {
         let active = self.cluster.active().await?;
-        let address = match through {
+        let address = match target_node {
             TargetNode::Active => active,
             TargetNode::Standby => self.cluster.standby().await?,
         };
@@ -71,11 +71,11 @@ impl OpenBao {
     }
 
     async fn clients(&self, address: SocketAddr, clients: usize) -> Outcome<Vec<Client>> {
-        let mut all = Vec::new();
+        let mut connected = Vec::new();
         for _ in 0..clients {
-            all.push(Client::connect(address, &self.cluster.root).await?);
+            connected.push(Client::connect(address, &self.cluster.root).await?);
         }
-        Ok(all)
+        Ok(connected)
     }
 }
 

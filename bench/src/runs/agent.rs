@@ -38,8 +38,8 @@ pub struct Arguments {
     #[arg(long, default_value_t = 3)]
     seconds: u64,
     /// Numbers of cached leases at which to measure memory
-    #[arg(long, value_delimiter = ',', default_value = "1000,10000")]
-    kept: Vec<usize>,
+    #[arg(long = "kept", value_delimiter = ',', default_value = "1000,10000")]
+    cache_sizes: Vec<usize>,
     /// Maximum time to wait for a revoked lease to be evicted, in seconds
     #[arg(long, default_value_t = 5)]
     patience: u64,
@@ -95,13 +95,13 @@ impl Worker for RequestWorker {
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let upstream = Upstream::start(temp.path(), &arguments.openbao).await?;
-    let (mut ours, mut bao) = (AgentResults::default(), AgentResults::default());
+    let (mut tenure, mut bao) = (AgentResults::default(), AgentResults::default());
     let agents = (
         upstream.agent(AgentKind::Tenure).await?,
         upstream.agent(AgentKind::OpenBao).await?,
     );
     for round in 0..arguments.rounds.max(1) {
-        let mut turns = [(&agents.0, &mut ours), (&agents.1, &mut bao)];
+        let mut turns = [(&agents.0, &mut tenure), (&agents.1, &mut bao)];
         if round % 2 == 1 {
             turns.reverse();
         }
@@ -109,18 +109,18 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             rates(&upstream, agent, results, &arguments).await?;
         }
     }
-    for (agent, results) in [(&agents.0, &mut ours), (&agents.1, &mut bao)] {
+    for (agent, results) in [(&agents.0, &mut tenure), (&agents.1, &mut bao)] {
         results.identical_upstream = count_identical_upstream(&upstream, agent).await?;
         results.stale = stale(&upstream, agent, arguments.patience).await?;
     }
     drop(agents);
     for (kind, results) in [
-        (AgentKind::Tenure, &mut ours),
+        (AgentKind::Tenure, &mut tenure),
         (AgentKind::OpenBao, &mut bao),
     ] {
-        memory(&upstream, kind, results, &arguments.kept).await?;
+        memory(&upstream, kind, results, &arguments.cache_sizes).await?;
     }
-    print(&arguments, &ours, &bao);
+    print(&arguments, &tenure, &bao);
     Ok(())
 }
 
@@ -233,14 +233,14 @@ async fn memory(
     upstream: &Upstream,
     kind: AgentKind,
     results: &mut AgentResults,
-    kept: &[usize],
+    cache_sizes: &[usize],
 ) -> Outcome<()> {
     let agent = upstream.agent(kind).await?;
     sleep(SETTLE).await;
     results.mib.push(agent.resident_mib()?);
     let before = upstream.request_count(false).await?;
     let mut cached = 0;
-    for count in kept {
+    for count in cache_sizes {
         request_leases(&agent, count.saturating_sub(cached), move |number| {
             format!("{LEASED_PATH}/{}", cached + number)
         })
@@ -253,63 +253,73 @@ async fn memory(
     Ok(())
 }
 
-fn print(arguments: &Arguments, ours: &AgentResults, bao: &AgentResults) {
-    let Arguments { clients, kept, .. } = arguments;
+fn print(arguments: &Arguments, tenure: &AgentResults, bao: &AgentResults) {
+    let Arguments {
+        clients,
+        cache_sizes,
+        ..
+    } = arguments;
     println!("| | `tenure agent` | `bao agent` | ratio |\n|---|---|---|---|");
-    let row = |label: &str, ours: f64, bao: f64, digits: usize, ratio: f64| {
-        println!("| {label} | {ours:.digits$} | {bao:.digits$} | {ratio:.1}× |");
+    let row = |label: &str, tenure: f64, bao: f64, digits: usize, ratio: f64| {
+        println!("| {label} | {tenure:.digits$} | {bao:.digits$} | {ratio:.1}× |");
     };
-    let lower_is_better = |label: &str, ours: f64, bao: f64, digits: usize| {
-        row(label, ours, bao, digits, bao / ours);
+    let lower_is_better = |label: &str, tenure: f64, bao: f64, digits: usize| {
+        row(label, tenure, bao, digits, bao / tenure);
     };
-    if let (Some(ours), Some(bao)) = (
-        Sample::median(ours.single_client_hits.clone()),
+    if let (Some(tenure), Some(bao)) = (
+        Sample::median(tenure.single_client_hits.clone()),
         Sample::median(bao.single_client_hits.clone()),
     ) {
-        lower_is_better("cache hit, one client: p50, ms", ours.p50_ms, bao.p50_ms, 3);
-        lower_is_better("… p99, ms", ours.p99_ms, bao.p99_ms, 3);
+        lower_is_better(
+            "cache hit, one client: p50, ms",
+            tenure.p50_ms,
+            bao.p50_ms,
+            3,
+        );
+        lower_is_better("… p99, ms", tenure.p99_ms, bao.p99_ms, 3);
     }
-    for (label, ours, bao) in [
-        ("cache hits", &ours.hits, &bao.hits),
-        ("proxied `kv` reads", &ours.proxied, &bao.proxied),
+    for (label, tenure, bao) in [
+        ("cache hits", &tenure.hits, &bao.hits),
+        ("proxied `kv` reads", &tenure.proxied, &bao.proxied),
     ] {
-        let (Some(ours), Some(bao)) = (Sample::median(ours.clone()), Sample::median(bao.clone()))
+        let (Some(tenure), Some(bao)) =
+            (Sample::median(tenure.clone()), Sample::median(bao.clone()))
         else {
             continue;
         };
-        let bound = match ours.is_generator_bound() {
+        let bound = match tenure.is_generator_bound() {
             true => " (lower bound: the load generator was saturated)",
             false => "",
         };
         let label = format!("{label} per second, {clients} clients{bound}");
-        row(&label, ours.rate, bao.rate, 0, ours.rate / bao.rate);
-        lower_is_better("… p99, ms", ours.p99_ms, bao.p99_ms, 2);
+        row(&label, tenure.rate, bao.rate, 0, tenure.rate / bao.rate);
+        lower_is_better("… p99, ms", tenure.p99_ms, bao.p99_ms, 2);
     }
     let calls = format!("upstream requests for {IDENTICAL_REQUESTS} identical concurrent requests");
     lower_is_better(
         &calls,
-        ours.identical_upstream as f64,
+        tenure.identical_upstream as f64,
         bao.identical_upstream as f64,
         0,
     );
-    if let Some(most) = kept.last() {
+    if let Some(most) = cache_sizes.last() {
         let calls = format!("upstream requests for {most} leases");
         lower_is_better(
             &calls,
-            ours.fill_upstream as f64,
+            tenure.fill_upstream as f64,
             bao.fill_upstream as f64,
             0,
         );
     }
-    let cached = std::iter::once(&0).chain(kept);
-    for (cached, (ours, bao)) in cached.zip(ours.mib.iter().zip(&bao.mib)) {
+    let cached = std::iter::once(&0).chain(cache_sizes);
+    for (cached, (tenure, bao)) in cached.zip(tenure.mib.iter().zip(&bao.mib)) {
         let label = format!("memory with {cached} leases, MiB");
-        lower_is_better(&label, *ours as f64, *bao as f64, 0);
+        lower_is_better(&label, *tenure as f64, *bao as f64, 0);
     }
     let stale = |stale: Option<Duration>| match stale {
         Some(time) => milliseconds(time),
         None => format!("longer than {} s", arguments.patience),
     };
-    let (ours, bao) = (stale(ours.stale), stale(bao.stale));
-    println!("| time for which a revoked lease is still served | {ours} | {bao} | |");
+    let (tenure, bao) = (stale(tenure.stale), stale(bao.stale));
+    println!("| time for which a revoked lease is still served | {tenure} | {bao} | |");
 }

@@ -44,8 +44,8 @@ pub struct Arguments {
     #[arg(long, default_value_t = 1_000)]
     lookups: u32,
     /// Minimum expected rate of user creation, per second; a higher value shortens the run
-    #[arg(long, default_value_t = 100)]
-    made: u32,
+    #[arg(long = "made", default_value_t = 100)]
+    creation_rate: u32,
     /// Fail if dropping all expired or revoked users takes longer than this many seconds
     #[arg(long, default_value_t = 120)]
     limit_seconds: u64,
@@ -209,7 +209,7 @@ async fn mass_expiry(
     arguments: &Arguments,
 ) -> Outcome<()> {
     let count = arguments.count;
-    let fill = Duration::from_secs(count as u64 / u64::from(arguments.made.max(1)));
+    let fill = Duration::from_secs(count as u64 / u64::from(arguments.creation_rate.max(1)));
     let (due, ..) = create_users(tenure, ("app", count), fill + 2 * BASELINE_DURATION).await?;
     let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
     let baseline_from = due

@@ -33,8 +33,8 @@ pub struct Arguments {
     #[arg(long, default_value_t = 1_000)]
     lookups: u32,
     /// Minimum expected creation rate, per second; a higher value shortens the run
-    #[arg(long, default_value_t = 1_000)]
-    made: u32,
+    #[arg(long = "made", default_value_t = 1_000)]
+    creation_rate: u32,
     /// Path to the `bao` executable; if omitted, OpenBao is skipped
     #[arg(long)]
     openbao: Option<PathBuf>,
@@ -74,7 +74,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     tenure.write_creator_policy().await?;
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
-        let (rate, lookups) = (arguments.made, arguments.lookups);
+        let (rate, lookups) = (arguments.creation_rate, arguments.lookups);
         tokens(&mut tenure, count, rate, lookups)
             .await?
             .check_limits(bound)?;
@@ -163,7 +163,7 @@ async fn tokens<S: System>(system: &mut S, count: usize, rate: u32, lookups: u32
     let end = expiry_time(count, rate);
     let creators =
         TokenCreator::for_clients(system.connect(active, FILL_CLIENTS).await?, Vec::new());
-    let all = fill(creators, count, move || seconds_to(end)).await?;
+    let records = fill(creators, count, move || seconds_to(end)).await?;
     let mut checkers = Vec::new();
     for node in 0..system.nodes() {
         checkers.extend(TokenCreator::for_clients(
@@ -172,7 +172,7 @@ async fn tokens<S: System>(system: &mut S, count: usize, rate: u32, lookups: u32
         ));
     }
     let scenario = format!("{}: tokens", S::NAME);
-    measure(system, scenario, all, checkers, lookups).await
+    measure(system, scenario, records, checkers, lookups).await
 }
 
 /// Creates `count / 2` expiring tokens with one child each, which terminates with its parent.
@@ -181,8 +181,8 @@ async fn trees(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Ou
     let end = expiry_time(count, rate);
     let creators =
         TokenCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, Vec::new());
-    let all = fill(creators, half, move || seconds_to(end)).await?;
-    let parents = all.iter().map(|rate| rate.item.clone()).collect();
+    let records = fill(creators, half, move || seconds_to(end)).await?;
+    let parents = records.iter().map(|rate| rate.item.clone()).collect();
     let creators = TokenCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, parents);
     fill(creators, half, || HOUR).await?;
     let mut checkers = Vec::new();
@@ -193,7 +193,7 @@ async fn trees(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Ou
         ));
     }
     let scenario = "Tenure: tokens with a child each".to_owned();
-    measure(tenure, scenario, all, checkers, lookups).await
+    measure(tenure, scenario, records, checkers, lookups).await
 }
 
 async fn leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> Outcome<Row> {
@@ -208,8 +208,8 @@ async fn leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> O
         Some(&owner.item),
         path,
     );
-    let mut all = fill(creators, count, move || ttl * 2).await?;
-    for lease in &mut all {
+    let mut records = fill(creators, count, move || ttl * 2).await?;
+    for lease in &mut records {
         (lease.earliest_expiry, lease.latest_expiry) = (owner.earliest_expiry, owner.latest_expiry);
     }
     let mut checkers = Vec::new();
@@ -221,22 +221,22 @@ async fn leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u32) -> O
         ));
     }
     let scenario = "Tenure: leases".to_owned();
-    measure(tenure, scenario, all, checkers, lookups).await
+    measure(tenure, scenario, records, checkers, lookups).await
 }
 
 async fn measure<S: System, M: Creator>(
     system: &mut S,
     scenario: String,
-    mut all: Vec<Created<M::Item>>,
+    mut records: Vec<Created<M::Item>>,
     mut checkers: Vec<M>,
     lookups: u32,
 ) -> Outcome<Row> {
-    all.sort_by_key(|record| record.earliest_expiry);
-    let (Some(first), Some(last)) = (all.first(), all.last()) else {
+    records.sort_by_key(|record| record.earliest_expiry);
+    let (Some(first), Some(last)) = (records.first(), records.last()) else {
         return Err("no records were created".to_owned());
     };
     let (first, last) = (first.earliest_expiry, last.earliest_expiry);
-    let sampled = sample(&all, SAMPLED);
+    let sampled = sample(&records, SAMPLED);
     for checker in &mut checkers {
         for record in sampled.iter().take(5) {
             if checker.rejects(&record.item).await? {
@@ -260,7 +260,7 @@ async fn measure<S: System, M: Creator>(
     // Observations of how many records had been deleted at what time.
     let mut deletions = Vec::new();
     let bound = Duration::from_secs(600);
-    let expected = i64::try_from(all.len()).unwrap_or(i64::MAX);
+    let expected = i64::try_from(records.len()).unwrap_or(i64::MAX);
     wait_until("all expired records are deleted", bound, async || {
         let mut count = system.expired_count().await? - before;
         if count >= expected && !system.is_clean().await? {
@@ -281,10 +281,10 @@ async fn measure<S: System, M: Creator>(
     let checks = check_task.await.map_err(|error| error.to_string())??;
     let row = Row {
         scenario,
-        count: all.len(),
+        count: records.len(),
         within: last - first,
         checks,
-        late: lateness(&all, &deletions),
+        late: lateness(&records, &deletions),
         baseline,
         during,
     };
@@ -330,11 +330,11 @@ async fn check_expired<M: Creator>(
 }
 
 /// Returns each record's cleanup delay, sorted. Records are deleted in order of expiry.
-fn lateness<T>(all: &[Created<T>], deletions: &[(Instant, i64)]) -> Vec<Duration> {
+fn lateness<T>(records: &[Created<T>], deletions: &[(Instant, i64)]) -> Vec<Duration> {
     let mut observations = deletions.iter();
     let mut observation = observations.next();
-    let mut late = Vec::with_capacity(all.len());
-    for (number, record) in (1..).zip(all) {
+    let mut late = Vec::with_capacity(records.len());
+    for (number, record) in (1..).zip(records) {
         while observation.is_some_and(|(_, count)| *count < number) {
             observation = observations.next();
         }

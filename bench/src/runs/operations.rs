@@ -134,13 +134,14 @@ impl Clusters {
                 rows: Vec::new(),
             };
             for operation in arguments.operations.iter().copied() {
-                for through in [TargetNode::Active, TargetNode::Standby] {
-                    if through == TargetNode::Standby && nodes == 1 {
+                for target_node in [TargetNode::Active, TargetNode::Standby] {
+                    if target_node == TargetNode::Standby && nodes == 1 {
                         continue;
                     }
-                    let row = self.row(operation, through, *clients, arguments.rounds, window);
+                    let row = self.row(operation, target_node, *clients, arguments.rounds, window);
                     let row = row.await;
-                    let row = row.map_err(|error| format!("{operation} ({through}): {error}"))?;
+                    let row =
+                        row.map_err(|error| format!("{operation} ({target_node}): {error}"))?;
                     table.rows.push(row);
                 }
             }
@@ -152,7 +153,7 @@ impl Clusters {
     async fn row(
         &mut self,
         operation: Operation,
-        through: TargetNode,
+        target_node: TargetNode,
         clients: usize,
         rounds: usize,
         window: Window,
@@ -166,7 +167,7 @@ impl Clusters {
             for turn in 0..SYSTEMS.len() {
                 let system = SYSTEMS[(round + turn) % SYSTEMS.len()];
                 let measured =
-                    self.measure_system(system, operation, through, clients, window, written);
+                    self.measure_system(system, operation, target_node, clients, window, written);
                 let (sample, counted) = measured.await?;
                 samples[system as usize].extend(sample);
                 if let Some(counted) = counted {
@@ -177,7 +178,7 @@ impl Clusters {
         let [plain, bare, tls, openbao] = samples;
         Ok(Row {
             operation,
-            through,
+            target_node,
             written,
             served_locally,
             tenure: Sample::median(plain),
@@ -193,14 +194,14 @@ impl Clusters {
         &mut self,
         system: System,
         operation: Operation,
-        through: TargetNode,
+        target_node: TargetNode,
         clients: usize,
         window: Window,
         written: WriteStats,
     ) -> Outcome<(Option<Sample>, Option<ServerCounts>)> {
         let sample = match system {
             System::Plain => {
-                let measured = self.plain.measure(operation, through, clients, window);
+                let measured = self.plain.measure(operation, target_node, clients, window);
                 let (sample, counted) = measured.await?;
                 return Ok((Some(sample), Some(counted)));
             }
@@ -212,19 +213,19 @@ impl Clusters {
                 let Some(cluster) = &self.bare else {
                     return Ok((None, None));
                 };
-                let measured = cluster.measure(call, through, clients, window);
+                let measured = cluster.measure(call, target_node, clients, window);
                 Some(measured.await?)
             }
             System::Tls => {
                 let Some(cluster) = &mut self.tls else {
                     return Ok((None, None));
                 };
-                let measured = cluster.measure(operation, through, clients, window);
+                let measured = cluster.measure(operation, target_node, clients, window);
                 Some(measured.await?.0)
             }
             System::OpenBao => match &self.openbao {
                 Some(openbao) if operation.exists_in_openbao() => {
-                    let measured = openbao.measure(operation, through, clients, window);
+                    let measured = openbao.measure(operation, target_node, clients, window);
                     Some(measured.await?)
                 }
                 _ => None,

@@ -85,8 +85,8 @@ impl Tenure {
     ///
     /// # Errors
     /// Fails if there is no such node.
-    pub async fn node(&mut self, through: TargetNode) -> Outcome<usize> {
-        match through {
+    pub async fn node(&mut self, target_node: TargetNode) -> Outcome<usize> {
+        match target_node {
             TargetNode::Active => self.cluster.wait_active().await,
             TargetNode::Standby => self.cluster.standby().await,
         }
@@ -124,11 +124,11 @@ impl Tenure {
     pub async fn measure(
         &mut self,
         operation: Operation,
-        through: TargetNode,
+        target_node: TargetNode,
         clients: usize,
         window: Window,
     ) -> Outcome<(Sample, ServerCounts)> {
-        let node = self.node(through).await?;
+        let node = self.node(target_node).await?;
         let active = self.node(TargetNode::Active).await?;
         let revocable = match operation {
             Operation::Revoke => {
@@ -170,11 +170,11 @@ impl Tenure {
     /// # Errors
     /// Fails if a node does not respond.
     pub async fn scrape(&self) -> Outcome<Vec<metrics::MetricValues>> {
-        let mut all = Vec::new();
+        let mut scrapes = Vec::new();
         for node in &self.cluster.nodes {
-            all.push(metrics::scrape(node.metrics).await?);
+            scrapes.push(metrics::scrape(node.metrics).await?);
         }
-        Ok(all)
+        Ok(scrapes)
     }
 }
 

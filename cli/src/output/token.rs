@@ -65,45 +65,45 @@ fn data(token: &proto::TokenInfo) -> Map<String, Value> {
     };
     let created = token.creation_time.as_ref().map_or(0, |time| time.seconds);
     let mut data = Map::new();
-    let mut set = |key: &str, value: Value| {
+    let mut insert = |key: &str, value: Value| {
         data.insert(key.to_owned(), value);
     };
-    set("accessor", json!(token.accessor));
-    set("creation_time", json!(created));
-    set("creation_ttl", json!(seconds(&token.creation_ttl)));
-    set("display_name", json!(token.display_name));
-    set("entity_id", json!(token.entity_id));
-    set("expire_time", json!(format_time(&token.expire_time)));
-    set("explicit_max_ttl", json!(seconds(&token.explicit_max_ttl)));
-    set("id", json!(token.id));
-    set("issue_time", json!(format_time(&token.issue_time)));
-    set("meta", json!(meta));
-    set("num_uses", json!(uses));
-    set("orphan", json!(token.orphan));
-    set("path", json!(token.path));
-    set("policies", json!(token.policies));
-    set("renewable", json!(token.renewable));
-    set("ttl", json!(seconds(&token.ttl)));
-    set("type", json!(type_name(token.r#type)));
+    insert("accessor", json!(token.accessor));
+    insert("creation_time", json!(created));
+    insert("creation_ttl", json!(seconds(&token.creation_ttl)));
+    insert("display_name", json!(token.display_name));
+    insert("entity_id", json!(token.entity_id));
+    insert("expire_time", json!(format_time(&token.expire_time)));
+    insert("explicit_max_ttl", json!(seconds(&token.explicit_max_ttl)));
+    insert("id", json!(token.id));
+    insert("issue_time", json!(format_time(&token.issue_time)));
+    insert("meta", json!(meta));
+    insert("num_uses", json!(uses));
+    insert("orphan", json!(token.orphan));
+    insert("path", json!(token.path));
+    insert("policies", json!(token.policies));
+    insert("renewable", json!(token.renewable));
+    insert("ttl", json!(seconds(&token.ttl)));
+    insert("type", json!(type_name(token.r#type)));
     // The remaining fields appear only if they are set.
     if let Some(renewed) = &token.last_renewal_time {
-        set("last_renewal", json!(time(renewed)));
-        set("last_renewal_time", json!(renewed.seconds));
+        insert("last_renewal", json!(time(renewed)));
+        insert("last_renewal_time", json!(renewed.seconds));
     }
     if token.period.is_some() {
-        set("period", json!(seconds(&token.period)));
+        insert("period", json!(seconds(&token.period)));
     }
     if !token.parent_accessor.is_empty() {
-        set("parent_accessor", json!(token.parent_accessor));
+        insert("parent_accessor", json!(token.parent_accessor));
     }
     if !token.role.is_empty() {
-        set("role", json!(token.role));
+        insert("role", json!(token.role));
     }
     if !token.identity_policies.is_empty() {
-        set("identity_policies", json!(token.identity_policies));
+        insert("identity_policies", json!(token.identity_policies));
     }
     if !token.bound_cidrs.is_empty() {
-        set("bound_cidrs", json!(token.bound_cidrs));
+        insert("bound_cidrs", json!(token.bound_cidrs));
     }
     data
 }

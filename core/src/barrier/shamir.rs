@@ -308,11 +308,11 @@ mod tests {
     #[test]
     fn maximum_split_uses_every_x_once() {
         let mut random = TestRandom::new(5);
-        let all = split(b"k", 255, 255, &mut random).unwrap();
-        let mut xs: Vec<u8> = all.iter().map(|share| share.expose()[1]).collect();
+        let shares = split(b"k", 255, 255, &mut random).unwrap();
+        let mut xs: Vec<u8> = shares.iter().map(|share| share.expose()[1]).collect();
         xs.sort_unstable();
         assert_eq!(xs, (1..=255).collect::<Vec<u8>>());
-        assert_eq!(combine(&all).unwrap().expose(), b"k");
+        assert_eq!(combine(&shares).unwrap().expose(), b"k");
     }
 
     /// Returns Pearson's chi-square statistic against a uniform distribution.

@@ -146,7 +146,8 @@ impl WatchedTokens {
             let token = self.tokens.get(position as usize);
             is_match |= token.is_some_and(|token| {
                 let handle = token.handle.as_ref();
-                token.delivers_leases && handle.is_some_and(|own| Some(*own.hash()) == event.token)
+                token.delivers_leases
+                    && handle.is_some_and(|watched| Some(*watched.hash()) == event.token)
             });
         }
         let EventSubject::Lease(id) = &event.subject else {

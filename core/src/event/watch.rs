@@ -81,7 +81,7 @@ impl WatchFilter {
     /// Fails if the request names another token without `sudo`, or a token that is not valid.
     pub fn open(permit: &Permit<'_, WatchLeases>) -> Result<Self, LeaseError> {
         let action = permit.action();
-        let own = permit.caller().entry();
+        let caller_entry = permit.caller().entry();
         if action.readable {
             if action.accessor.is_some() {
                 let problem = "cannot be combined with a token accessor";
@@ -92,10 +92,14 @@ impl WatchFilter {
                 ends_only: action.ends_only,
                 token: None,
                 covers_other_tokens: false,
-                readable_by: Some((own.record().policies.clone(), own.record().entity)),
+                readable_by: Some((
+                    caller_entry.record().policies.clone(),
+                    caller_entry.record().entity,
+                )),
             });
         }
-        let is_own = |accessor: &Accessor| own.record().accessor.as_ref() == Some(accessor);
+        let is_own =
+            |accessor: &Accessor| caller_entry.record().accessor.as_ref() == Some(accessor);
         let (token, covers_other_tokens) = match &action.accessor {
             Some(accessor) if !is_own(accessor) => {
                 if !permit.has_sudo() {
@@ -109,7 +113,7 @@ impl WatchFilter {
                 (Some(entry), true)
             }
             None if permit.has_sudo() && !action.names_tokens => (None, true),
-            _ => (Some(own.clone()), false),
+            _ => (Some(caller_entry.clone()), false),
         };
         Ok(Self {
             prefix: action.prefix.clone(),

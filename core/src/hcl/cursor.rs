@@ -29,9 +29,9 @@ impl<'t> Cursor<'t> {
 
     /// Consumes `bytes` bytes, or all remaining input if that is not a character boundary.
     pub fn take(&mut self, bytes: usize) -> &'t str {
-        let (taken, rest) = self.rest.split_at_checked(bytes).unwrap_or((self.rest, ""));
+        let (consumed, rest) = self.rest.split_at_checked(bytes).unwrap_or((self.rest, ""));
         self.rest = rest;
-        for c in taken.chars() {
+        for c in consumed.chars() {
             if c == '\n' {
                 self.at.line = self.at.line.saturating_add(1);
                 self.at.column = 1;
@@ -39,7 +39,7 @@ impl<'t> Cursor<'t> {
                 self.at.column = self.at.column.saturating_add(1);
             }
         }
-        taken
+        consumed
     }
 
     pub fn next(&mut self) -> Option<char> {

@@ -140,13 +140,15 @@ impl Parser<'_> {
         self.cursor.next();
         let mut text = String::new();
         loop {
-            let here = self.cursor.position();
+            let position = self.cursor.position();
             match self.cursor.next() {
                 None | Some('\n') => return Err(Kind::Unterminated("string").at(at)),
                 Some('"') => break,
                 Some('\\') => text.push(self.escape()?),
                 Some(c @ '\0'..='\x1f') if c != '\t' => {
-                    return Err(Kind::Character("unexpected control character; escape it").at(here));
+                    return Err(
+                        Kind::Character("unexpected control character; escape it").at(position)
+                    );
                 }
                 Some(c) => text.push(c),
             }

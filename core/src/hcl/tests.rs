@@ -10,7 +10,7 @@ fn shape(text: &str) -> String {
     }
 }
 
-fn items(all: &[Item]) -> String {
+fn items(parsed: &[Item]) -> String {
     let one = |item: &Item| {
         let labels: String = item
             .labels
@@ -19,7 +19,7 @@ fn items(all: &[Item]) -> String {
             .collect();
         format!("{}{labels}={}", item.key.text, node(&item.node))
     };
-    all.iter().map(one).collect::<Vec<_>>().join(" ")
+    parsed.iter().map(one).collect::<Vec<_>>().join(" ")
 }
 
 fn node(node_: &Node) -> String {
@@ -33,8 +33,8 @@ fn node(node_: &Node) -> String {
         },
         NodeKind::Text(word) => format!("{:?}", word.text),
         NodeKind::List(elements, _) => {
-            let all: Vec<_> = elements.iter().map(|one| node(&one.node)).collect();
-            format!("[{}]", all.join(" "))
+            let rendered: Vec<_> = elements.iter().map(|one| node(&one.node)).collect();
+            format!("[{}]", rendered.join(" "))
         }
         NodeKind::Object(inner, _) => format!("{{{}}}", items(inner)),
     }
@@ -108,7 +108,7 @@ fn json_parses_to_the_same_tree() {
     }
     let blocks = |text: &str| {
         let item = read(text).unwrap().items.remove(0);
-        let all = item.into_blocks(1).unwrap().into_iter().map(|block| {
+        let rendered = item.into_blocks(1).unwrap().into_iter().map(|block| {
             let labels: Vec<_> = block
                 .labels
                 .iter()
@@ -116,7 +116,7 @@ fn json_parses_to_the_same_tree() {
                 .collect();
             format!("{}({})", labels.join(","), items(&block.items))
         });
-        all.collect::<Vec<_>>().join(" ")
+        rendered.collect::<Vec<_>>().join(" ")
     };
     for (text, expected) in [
         ("a \"b\" { x = 1 }", "b(x=1)"),
@@ -228,10 +228,10 @@ fn formatting_preserves_heredocs() {
         "a = [<<E\nx\nE\n, /* one */ 2]",
         "a = [<<E\nE\n]",
     ] {
-        let once = format(&read(text).unwrap());
-        assert_eq!(shape(&once), shape(text), "{once}");
-        assert_eq!(format(&read(&once).unwrap()), once);
-        assert_eq!(once.contains("one"), text.contains("one"));
+        let formatted = format(&read(text).unwrap());
+        assert_eq!(shape(&formatted), shape(text), "{formatted}");
+        assert_eq!(format(&read(&formatted).unwrap()), formatted);
+        assert_eq!(formatted.contains("one"), text.contains("one"));
     }
 }
 

@@ -127,7 +127,7 @@ pub fn list_children(
 pub fn count(
     permit: &Permit<'_, ListLeases>,
     after: Option<&NameChain>,
-    by: Option<CountBy>,
+    group_by: Option<CountBy>,
 ) -> Result<LeaseCountPage, LeaseError> {
     let (mut count, mut after) = (0, after.cloned());
     let mut groups = BTreeMap::<String, LeaseCountGroup>::new();
@@ -135,7 +135,7 @@ pub fn count(
     let depth = prefix.map_or(0, |prefix| prefix.segments().count());
     let mut visit = |lease: LeaseInfo| {
         count += 1;
-        if let Some((key, name)) = by.map(|by| group_key(&lease, by, depth)) {
+        if let Some((key, name)) = group_by.map(|group_by| group_key(&lease, group_by, depth)) {
             let group = groups.entry(key).or_default();
             (group.name, group.count) = (name, group.count + 1);
         }
@@ -155,8 +155,8 @@ pub fn count(
 }
 
 /// Returns the key and display name of the lease's group.
-fn group_key(lease: &LeaseInfo, by: CountBy, depth: usize) -> (String, String) {
-    match by {
+fn group_key(lease: &LeaseInfo, group_by: CountBy, depth: usize) -> (String, String) {
+    match group_by {
         CountBy::Token => match &lease.owner_accessor {
             Some(accessor) => {
                 let name = lease.owner_name.as_str().to_owned();
@@ -280,8 +280,8 @@ fn walk_own(
     let context = permit.context;
     let (mut last, mut owners) = (None, BTreeMap::new());
     let owner = permit.caller.entry().hash();
-    let own = [owner.as_bytes(), prefix.as_bytes()].concat();
-    let (mut start, end) = range_of::<LeasesByToken>(&own);
+    let index_prefix = [owner.as_bytes(), prefix.as_bytes()].concat();
+    let (mut start, end) = range_of::<LeasesByToken>(&index_prefix);
     if let Some(after) = after {
         start = successor(&key_of::<LeasesByToken>(&(*owner, after.clone())));
     }

@@ -34,8 +34,8 @@ pub fn renew(
         return Err(LeasePrecondition::TokenLease.into());
     }
     let mut lease = resolve(permit, id)?;
-    let own = *permit.caller.entry().hash();
-    if permit.caller.is_last_use() && lease.row.value.owners().any(|token| token == own) {
+    let caller_hash = *permit.caller.entry().hash();
+    if permit.caller.is_last_use() && lease.row.value.owners().any(|token| token == caller_hash) {
         // This same transaction revokes the lease, along with its token or its batch token's
         // parent.
         return Err(LeasePrecondition::LastUse.into());

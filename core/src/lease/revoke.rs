@@ -121,9 +121,9 @@ fn revoke_own(
     prefix: &NameChain,
 ) -> Result<(), LeaseError> {
     let view = permit.context.view;
-    let own = [permit.caller.entry().hash().as_bytes(), prefix.as_bytes()].concat();
+    let index_prefix = [permit.caller.entry().hash().as_bytes(), prefix.as_bytes()].concat();
     let rows = view.scan::<LeasesByToken>(
-        range_of::<LeasesByToken>(&own),
+        range_of::<LeasesByToken>(&index_prefix),
         LEASES_REVOKED_AT_ONCE_MAX + 1,
     )?;
     if rows.len() > LEASES_REVOKED_AT_ONCE_MAX {

@@ -64,12 +64,12 @@ impl TestCluster {
         &mut self,
         caller: &TokenId,
         id: &LeaseId,
-        by: TtlRequest,
+        increment: TtlRequest,
     ) -> Result<RenewedLease, LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             renew(
-                &authorize(context, &caller, RenewLease(id.clone(), by))?,
+                &authorize(context, &caller, RenewLease(id.clone(), increment))?,
                 random,
             )
         })
@@ -110,9 +110,10 @@ impl TestCluster {
             }
         }
         let counted = self.with_list_permit(caller, &prefix, |permit| count(permit, None, None));
-        for by in [CountBy::Token, CountBy::Path, CountBy::Role] {
-            let parts =
-                self.with_list_permit(caller, &prefix, |permit| count(permit, None, Some(by)));
+        for group_by in [CountBy::Token, CountBy::Path, CountBy::Role] {
+            let parts = self.with_list_permit(caller, &prefix, |permit| {
+                count(permit, None, Some(group_by))
+            });
             let sum: u64 = parts.groups.values().map(|group| group.count).sum();
             assert_eq!(sum, counted.count);
             let depth = prefix.iter().flat_map(Path::segments).count();
@@ -126,7 +127,7 @@ impl TestCluster {
             let count_matches = |(key, group): (&String, &LeaseCountGroup)| {
                 group.count == ids.iter().filter(|id| group_of(id) == *key).count() as u64
             };
-            assert!(by != CountBy::Path || parts.groups.iter().all(count_matches));
+            assert!(group_by != CountBy::Path || parts.groups.iter().all(count_matches));
         }
         assert_eq!((counted.count, counted.next), (ids.len() as u64, None));
         ids.sort();

@@ -40,7 +40,7 @@ fn is_indexed_at<A>(permit: &Permit<'_, A>, token: &TokenEntry, key: &NameChain)
 /// permission to manage leases does not imply permission to manage tokens.
 pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &TokenEntry) -> LeaseInfo {
     let record = token.record();
-    let own = token.hash() == permit.caller.entry().hash();
+    let is_callers_token = token.hash() == permit.caller.entry().hash();
     LeaseInfo {
         id,
         payload: None,
@@ -50,7 +50,7 @@ pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &TokenEntry) -
         last_renewal: record.last_renewal,
         ttl: record.expiry.remaining(permit.context.now),
         creation_ttl: record.creation_ttl,
-        owner_accessor: record.accessor.clone().filter(|_| own),
+        owner_accessor: record.accessor.clone().filter(|_| is_callers_token),
         owner_name: record.display_name.clone(),
         owner_role: record.role.clone(),
     }

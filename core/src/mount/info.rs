@@ -98,7 +98,7 @@ pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> 
 
 fn all_mounts(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
     let table = context.cache.mounts.singleton(context.view)?;
-    let mut all: Vec<_> = table
+    let mut mounts: Vec<_> = table
         .iter()
         .flat_map(|table| table.iter().cloned())
         .collect();
@@ -106,10 +106,10 @@ fn all_mounts(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
         .into_iter()
         .filter(|path| *path != PASSWORD_POLICIES)
     {
-        all.push(built_in(context.view, path)?);
+        mounts.push(built_in(context.view, path)?);
     }
-    all.sort_by(|one, other| one.path.as_str().cmp(other.path.as_str()));
-    let infos = all
+    mounts.sort_by(|one, other| one.path.as_str().cmp(other.path.as_str()));
+    let infos = mounts
         .into_iter()
         .map(|mount| MountInfo::new(mount, context.ttl));
     Ok(infos.collect())

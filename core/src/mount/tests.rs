@@ -235,8 +235,8 @@ fn built_in_mounts_cannot_be_changed() {
     for built_in in ["sys", "cubbyhole", "identity", "auth/token"] {
         assert_eq!(reason(cluster.unmount(&root, built_in)), "BUILT_IN_MOUNT");
     }
-    let all = cluster.list_mounts(&root, ManageMounts::List);
-    let listed: Vec<_> = (all.iter())
+    let mounts = cluster.list_mounts(&root, ManageMounts::List);
+    let listed: Vec<_> = (mounts.iter())
         .map(|one| (one.path.as_str(), one.backend.as_str()))
         .collect();
     let expected = [

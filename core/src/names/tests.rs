@@ -40,8 +40,11 @@ fn remove(cluster: &mut TestCluster, mount: MountId, path: &str) {
 }
 
 /// Lists all names in a directory in pages of `limit`, and sorts them.
-fn list(cluster: &TestCluster, mount: MountId, folder: &str, limit: usize) -> Vec<String> {
-    let segments: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).collect();
+fn list(cluster: &TestCluster, mount: MountId, directory: &str, limit: usize) -> Vec<String> {
+    let segments: Vec<_> = directory
+        .split('/')
+        .filter(|part| !part.is_empty())
+        .collect();
     let view = View::new(&cluster.store, &cluster.barrier);
     let name_path = NamePath::new(&cluster.barrier, mount, &segments);
     let (mut names, mut after) = (Vec::new(), None);
@@ -62,13 +65,16 @@ fn list(cluster: &TestCluster, mount: MountId, folder: &str, limit: usize) -> Ve
 fn walk(
     cluster: &mut TestCluster,
     mount: MountId,
-    folder: &str,
+    directory: &str,
     limit: usize,
     mut between_pages: impl FnMut(&mut TestCluster),
 ) -> Vec<String> {
     let (mut paths, mut after) = (Vec::new(), NameChain::default());
     loop {
-        let segments: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).collect();
+        let segments: Vec<_> = directory
+            .split('/')
+            .filter(|part| !part.is_empty())
+            .collect();
         let view = View::new(&cluster.store, &cluster.barrier);
         let name_path = NamePath::new(&cluster.barrier, mount, &segments);
         let page = name_path.walk(&view, &after, limit).unwrap();
@@ -83,10 +89,10 @@ fn walk(
 }
 
 /// Returns the expected listing of a directory, given all paths.
-fn expected(paths: &BTreeSet<String>, folder: &str) -> Vec<String> {
-    let prefix = match folder {
+fn expected(paths: &BTreeSet<String>, directory: &str) -> Vec<String> {
+    let prefix = match directory {
         "" => String::new(),
-        folder => format!("{folder}/"),
+        directory => format!("{directory}/"),
     };
     let below = paths.iter().filter_map(|path| path.strip_prefix(&prefix));
     let names: BTreeSet<_> = below
@@ -117,14 +123,14 @@ proptest! {
             } else if paths.remove(&path) {
                 remove(&mut cluster, mount, &path);
             }
-            for folder in ["", "a", "b", "a/b", "b/a/a"] {
-                let shown = list(&cluster, mount, folder, 1 + paths.len() % 3);
-                prop_assert_eq!(shown, expected(&paths, folder), "{}", folder);
-                let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+            for directory in ["", "a", "b", "a/b", "b/a/a"] {
+                let listed = list(&cluster, mount, directory, 1 + paths.len() % 3);
+                prop_assert_eq!(listed, expected(&paths, directory), "{}", directory);
+                let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
                 let below = paths.iter().filter_map(|path| path.strip_prefix(&prefix));
-                let mut walked = walk(&mut cluster, mount, folder, 1 + paths.len() % 4, |_| {});
+                let mut walked = walk(&mut cluster, mount, directory, 1 + paths.len() % 4, |_| {});
                 walked.sort();
-                prop_assert!(below.eq(&walked), "{}: {:?}", folder, walked);
+                prop_assert!(below.eq(&walked), "{}: {:?}", directory, walked);
             }
         }
         for path in paths {
@@ -154,10 +160,10 @@ fn equal_names_in_two_mounts_have_different_keys() {
 fn walk_continues_after_its_current_directory_is_deleted() {
     let mut cluster = TestCluster::new(2);
     let mount = MountId::issue(&mut cluster.random);
-    let folders = ["a", "b", "c", "d"];
-    for folder in folders {
+    let directories = ["a", "b", "c", "d"];
+    for directory in directories {
         for name in ["x", "y", "z"] {
-            add(&mut cluster, mount, &format!("{folder}/in/{name}"));
+            add(&mut cluster, mount, &format!("{directory}/in/{name}"));
         }
     }
     let whole = walk(&mut cluster, mount, "", 100, |_| {});

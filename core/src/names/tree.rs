@@ -77,13 +77,13 @@ impl<'a> NamePath<'a> {
     /// Returns the key of the name row at `depth`, counted from 0.
     fn name_key(&self, depth: usize) -> Option<SecretNameKey> {
         let (_, name) = self.steps.get(depth)?;
-        let folder = match depth.checked_sub(1) {
+        let directory = match depth.checked_sub(1) {
             None => root_hash(self.mount),
             Some(above) => self.steps.get(above)?.1,
         };
         Some(SecretNameKey {
             mount: self.mount,
-            folder,
+            directory,
             name: *name,
         })
     }
@@ -106,14 +106,15 @@ impl<'a> NamePath<'a> {
                     let record = SecretNameRecord {
                         name: (*name).to_owned(),
                         secret: is_secret,
-                        folder: !is_secret,
+                        is_directory: !is_secret,
                     };
                     txn.insert::<SecretNames>(barrier, &key, &record, random)?;
                 }
-                Some(row) if is_secret && row.value.secret || !is_secret && row.value.folder => {}
+                Some(row)
+                    if is_secret && row.value.secret || !is_secret && row.value.is_directory => {}
                 Some(mut row) => {
                     row.value.secret |= is_secret;
-                    row.value.folder |= !is_secret;
+                    row.value.is_directory |= !is_secret;
                     txn.update::<SecretNames>(barrier, &row, random)?;
                 }
             }
@@ -139,17 +140,17 @@ impl<'a> NamePath<'a> {
             if is_secret {
                 row.value.secret = false;
             } else {
-                row.value.folder = false;
+                row.value.is_directory = false;
             }
             is_secret = false;
-            if row.value.secret || row.value.folder {
+            if row.value.secret || row.value.is_directory {
                 txn.update::<SecretNames>(view.barrier(), &row, random)?;
                 break;
             }
             txn.delete::<SecretNames>(&key);
             // The range enters the read set, so a concurrently added name causes a conflict.
-            let folder = directory_range(self.mount, &key.folder);
-            let left = view.scan::<SecretNames>(folder, 2)?;
+            let siblings = directory_range(self.mount, &key.directory);
+            let left = view.scan::<SecretNames>(siblings, 2)?;
             if left.iter().any(|other| other.key != key) {
                 break;
             }
@@ -174,9 +175,9 @@ impl<'a> NamePath<'a> {
             let SecretNameRecord {
                 name,
                 secret,
-                folder,
+                is_directory,
             } = row.value;
-            if folder {
+            if is_directory {
                 names.push(format!("{name}/"));
             }
             if secret {
@@ -203,24 +204,24 @@ fn root_hash(mount: MountId) -> NameHash {
     NameHash::for_mount(&mount)
 }
 
-fn directory_range(mount: MountId, folder: &NameHash) -> (bytes::Bytes, bytes::Bytes) {
-    let prefix = [mount.as_bytes().as_slice(), folder.as_bytes()].concat();
+fn directory_range(mount: MountId, directory: &NameHash) -> (bytes::Bytes, bytes::Bytes) {
+    let prefix = [mount.as_bytes().as_slice(), directory.as_bytes()].concat();
     range_of::<SecretNames>(&prefix)
 }
 
 /// Returns the key range of a directory's names after `after`.
 pub(super) fn range_after(
     mount: MountId,
-    folder: NameHash,
+    directory: NameHash,
     after: Option<&NameHash>,
 ) -> (bytes::Bytes, bytes::Bytes) {
-    let (start, end) = directory_range(mount, &folder);
+    let (start, end) = directory_range(mount, &directory);
     let Some(name) = after.copied() else {
         return (start, end);
     };
     let last = SecretNameKey {
         mount,
-        folder,
+        directory,
         name,
     };
     (successor(&key_of::<SecretNames>(&last)), end)

@@ -22,7 +22,7 @@ pub struct PathPage {
 
 /// A directory on the walk's stack.
 struct Level {
-    folder: NameHash,
+    directory: NameHash,
     /// The directory's path with a trailing slash. Empty for the starting directory.
     path: String,
     /// The last name visited.
@@ -33,9 +33,9 @@ struct Level {
 }
 
 impl Level {
-    fn new(folder: NameHash, path: String) -> Self {
+    fn new(directory: NameHash, path: String) -> Self {
         Self {
-            folder,
+            directory,
             path,
             last_visited: None,
             rows: Vec::new().into_iter(),
@@ -51,7 +51,7 @@ impl Level {
         limit: usize,
     ) -> Result<Option<Row<SecretNames>>, ReadError> {
         if self.has_more && self.rows.len() == 0 {
-            let range = range_after(mount, self.folder, self.last_visited.as_ref());
+            let range = range_after(mount, self.directory, self.last_visited.as_ref());
             self.rows = view.peek::<SecretNames>(range, limit)?.into_iter();
             self.has_more = self.rows.len() >= limit;
         }
@@ -89,7 +89,7 @@ impl NamePath<'_> {
             };
             visited += 1;
             let path = level.child_path(&row.value.name);
-            if row.value.folder {
+            if row.value.is_directory {
                 levels.push(Level::new(row.key.name, [&path, "/"].concat()));
             }
             if row.value.secret {
@@ -106,8 +106,8 @@ impl NamePath<'_> {
     /// Rebuilds the stack of directories down to the cursor. It stops at a directory that has since
     /// been deleted.
     fn levels(&self, view: &View<'_>, after: &NameChain) -> Result<Vec<Level>, ReadError> {
-        let (mount, mut folder) = self.key();
-        let mut levels = vec![Level::new(folder, String::new())];
+        let (mount, mut directory) = self.key();
+        let mut levels = vec![Level::new(directory, String::new())];
         for name in after.names() {
             let Some(level) = levels.last_mut() else {
                 break;
@@ -115,16 +115,16 @@ impl NamePath<'_> {
             level.last_visited = Some(name);
             let key = SecretNameKey {
                 mount,
-                folder,
+                directory,
                 name,
             };
             let row = view.peek_row::<SecretNames>(&key)?;
-            let Some(row) = row.filter(|row| row.value.folder) else {
+            let Some(row) = row.filter(|row| row.value.is_directory) else {
                 break;
             };
             let path = [&level.child_path(&row.value.name), "/"].concat();
             levels.push(Level::new(name, path));
-            folder = name;
+            directory = name;
         }
         Ok(levels)
     }

@@ -105,10 +105,12 @@ impl CapabilitySet {
 }
 
 impl FromIterator<Capability> for CapabilitySet {
-    fn from_iter<I: IntoIterator<Item = Capability>>(all: I) -> Self {
-        all.into_iter().fold(Self::EMPTY, |set, capability| {
-            set.union(Self(capability.bit()))
-        })
+    fn from_iter<I: IntoIterator<Item = Capability>>(capabilities: I) -> Self {
+        capabilities
+            .into_iter()
+            .fold(Self::EMPTY, |set, capability| {
+                set.union(Self(capability.bit()))
+            })
     }
 }
 

@@ -180,13 +180,15 @@ fn is_equivalent(rule: &Value<'_>, parsed: &ParsedParameter<'_>, items: ListMatc
     match (&parsed.normalization.normalize(rule), value) {
         (Value::List(rule), Value::List(items)) => {
             // Compare as sets, ignoring order and duplicates.
-            let is_subset = |some: &[Value<'_>], all: &[Value<'_>]| {
-                some.iter().all(|one| all.iter().any(|other| one == other))
+            let is_subset = |subset: &[Value<'_>], superset: &[Value<'_>]| {
+                subset
+                    .iter()
+                    .all(|one| superset.iter().any(|other| one == other))
             };
             is_subset(rule, items) && is_subset(items, rule)
         }
-        (rule, Value::List(all)) => match (items, all.as_slice()) {
-            (ListMatch::Any, all) => all.iter().any(|item| matches(rule, item)),
+        (rule, Value::List(values)) => match (items, values.as_slice()) {
+            (ListMatch::Any, values) => values.iter().any(|item| matches(rule, item)),
             (ListMatch::Only, [item]) => matches(rule, item),
             (ListMatch::Only, _) => false,
         },

@@ -249,9 +249,9 @@ impl<'a> Parameters<'a> {
 }
 
 impl<'a, N: Into<Cow<'a, str>>> FromIterator<(N, Value<'a>)> for Parameters<'a> {
-    fn from_iter<I: IntoIterator<Item = (N, Value<'a>)>>(all: I) -> Self {
+    fn from_iter<I: IntoIterator<Item = (N, Value<'a>)>>(pairs: I) -> Self {
         let mut parameters = Self::default();
-        for (name, value) in all {
+        for (name, value) in pairs {
             parameters.push(name, value);
         }
         parameters

@@ -295,7 +295,7 @@ fn capabilities(node: &Node) -> Result<CapabilitySet, PolicyError> {
 fn legacy(node: &Node) -> Result<CapabilitySet, PolicyError> {
     use Capability::{Create, Delete, Deny, List, Read, Sudo, Update};
     let word = text(node)?;
-    let all: &[Capability] = match word {
+    let capabilities: &[Capability] = match word {
         // An empty string is the same as omitting the key.
         "" => &[],
         "deny" => &[Deny],
@@ -304,22 +304,22 @@ fn legacy(node: &Node) -> Result<CapabilitySet, PolicyError> {
         "sudo" => &[Create, Read, Update, Delete, List, Sudo],
         _ => return Err(PolicyError::at(node.at, Kind::UnknownLegacy).with_word(word)),
     };
-    Ok(all.iter().copied().collect())
+    Ok(capabilities.iter().copied().collect())
 }
 
 fn values_by_name(node: &Node) -> Result<ValuesByName, PolicyError> {
-    let mut all = ValuesByName::new();
+    let mut by_name = ValuesByName::new();
     for item in items(node)? {
         check_no_labels(item)?;
         let name = item.key.text.to_lowercase();
-        check_entry_limit(all.len(), item.key.at)?;
+        check_entry_limit(by_name.len(), item.key.at)?;
         let values: Result<Vec<_>, _> = list(&item.node)?.map(value).collect();
-        if all.insert(name, values?).is_some() {
+        if by_name.insert(name, values?).is_some() {
             let error = PolicyError::at(item.key.at, Kind::DuplicateKey);
             return Err(error.with_word(&item.key.text));
         }
     }
-    Ok(all)
+    Ok(by_name)
 }
 
 fn value(node: &Node) -> Result<Value<'static>, PolicyError> {

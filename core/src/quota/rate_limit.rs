@@ -152,13 +152,13 @@ pub fn list_rate_limits(
 
 /// Returns one page of a list that is sorted by name, and the cursor for the next page.
 pub(super) fn page<T>(
-    all: Vec<T>,
+    quotas: Vec<T>,
     name: impl Fn(&T) -> &Path,
     after: Option<&Path>,
     limit: usize,
 ) -> (Vec<T>, Option<Path>) {
     let is_after_cursor = |row: &T| after.is_none_or(|after| name(row).as_str() > after.as_str());
-    let mut remaining = all.into_iter().filter(is_after_cursor);
+    let mut remaining = quotas.into_iter().filter(is_after_cursor);
     let rows: Vec<T> = remaining
         .by_ref()
         .take(limit.clamp(1, PAGE_ROWS_MAX))

@@ -45,8 +45,8 @@ impl RevocationStage {
     pub const PENDING: [Self; 3] = [Self::Revoked, Self::Expired, Self::Irrevocable];
 
     pub(super) fn from_number(number: u8) -> Option<Self> {
-        let all = [Self::Revoked, Self::Expired, Self::Irrevocable, Self::Live];
-        all.into_iter().find(|stage| *stage as u8 == number)
+        let stages = [Self::Revoked, Self::Expired, Self::Irrevocable, Self::Live];
+        stages.into_iter().find(|stage| *stage as u8 == number)
     }
 }
 

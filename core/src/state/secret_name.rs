@@ -24,7 +24,7 @@ pub struct SecretNameKey {
     /// The mount ID.
     pub mount: MountId,
     /// Hash of the containing directory.
-    pub folder: NameHash,
+    pub directory: NameHash,
     /// Hash of the name.
     pub name: NameHash,
 }
@@ -37,14 +37,14 @@ pub struct SecretNameRecord {
     /// Whether a secret has this name.
     pub secret: bool,
     /// Whether other names exist under this one.
-    pub folder: bool,
+    pub is_directory: bool,
 }
 
 impl fmt::Debug for SecretNameRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SecretNameRecord")
             .field("secret", &self.secret)
-            .field("folder", &self.folder)
+            .field("is_directory", &self.is_directory)
             .finish_non_exhaustive()
     }
 }
@@ -58,16 +58,16 @@ impl Table for SecretNames {
 
     fn write_key(key: &SecretNameKey, out: &mut Vec<u8>) {
         out.extend_from_slice(key.mount.as_bytes());
-        out.extend_from_slice(key.folder.as_bytes());
+        out.extend_from_slice(key.directory.as_bytes());
         out.extend_from_slice(key.name.as_bytes());
     }
 
     fn read_key(bytes: &[u8]) -> Option<SecretNameKey> {
         let (mount, rest) = bytes.split_at_checked(MountId::BYTES)?;
-        let (folder, name) = rest.split_at_checked(NameHash::BYTES)?;
+        let (directory, name) = rest.split_at_checked(NameHash::BYTES)?;
         Some(SecretNameKey {
             mount: MountId::from_slice(mount)?,
-            folder: NameHash::from_slice(folder)?,
+            directory: NameHash::from_slice(directory)?,
             name: NameHash::from_slice(name)?,
         })
     }
@@ -77,7 +77,7 @@ impl Table for SecretNames {
             format: FORMAT,
             name: value.name.clone(),
             secret: value.secret,
-            folder: value.folder,
+            folder: value.is_directory,
         };
         Zeroizing::new(plain.encode_to_vec())
     }
@@ -89,7 +89,7 @@ impl Table for SecretNames {
         Some(SecretNameRecord {
             name: plain.name,
             secret: plain.secret,
-            folder: plain.folder,
+            is_directory: plain.folder,
         })
     }
 }

@@ -22,12 +22,12 @@ pub enum TokenTarget {
 impl TokenTarget {
     fn path(
         &self,
-        own: &'static str,
+        self_path: &'static str,
         id: &'static str,
         accessor: &'static str,
     ) -> Cow<'static, str> {
         match self {
-            Self::Caller => own.into(),
+            Self::Caller => self_path.into(),
             Self::Id(_) => id.into(),
             Self::Accessor(_) => accessor.into(),
         }

@@ -251,28 +251,29 @@ fn allowed_policies(
     role: Option<&TokenRoleRecord>,
 ) -> Result<PolicySet, TokenError> {
     let caller = &permit.caller;
-    let own = &caller.entry.record.policies;
+    let parent_policies = &caller.entry.record.policies;
     if let Some(role) = role.filter(|role| role_policies::has_policy_lists(role)) {
         let no_default = request.no_default_policy;
-        let policies = role_policies::policies(role, &request.policies, own, no_default)?;
+        let policies =
+            role_policies::policies(role, &request.policies, parent_policies, no_default)?;
         if policies.is_root() && !caller.is_root() {
             return Err(MissingPrivilege::RootOnly.into());
         }
         return Ok(policies);
     }
     let requested = if request.policies.is_empty() {
-        own
+        parent_policies
     } else {
         &request.policies
     };
     if requested.is_root() && !caller.is_root() {
         return Err(MissingPrivilege::RootOnly.into());
     }
-    if !permit.has_sudo() && !requested.is_subset(own) {
+    if !permit.has_sudo() && !requested.is_subset(parent_policies) {
         return Err(MissingPrivilege::PoliciesNotSubset.into());
     }
     // A parent without `default` cannot grant it.
-    let may_default = permit.has_sudo() || own.contains(&PolicyName::default_policy());
+    let may_default = permit.has_sudo() || parent_policies.contains(&PolicyName::default_policy());
     let omit_default = request.no_default_policy || role.is_some_and(|role| role.no_default_policy);
     if omit_default || !may_default {
         return Ok(requested.clone());

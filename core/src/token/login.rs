@@ -125,7 +125,7 @@ pub fn login(
         root: false,
     };
     let bounds = bounds(context, mount, params.max_ttl);
-    let life = initial_ttl(&bounds, kind, requested, context.now);
+    let lifetime = initial_ttl(&bounds, kind, requested, context.now);
     let record = TokenRecord {
         accessor: is_service.then(|| Accessor::issue(random)),
         ancestors: Vec::new(),
@@ -135,8 +135,8 @@ pub fn login(
         meta: params.meta,
         uses_left: params.num_uses,
         created: context.now,
-        expiry: life.expiry,
-        creation_ttl: life.ttl,
+        expiry: lifetime.expiry,
+        creation_ttl: lifetime.ttl,
         explicit_max_ttl: requested.explicit_max.requested().filter(|_| is_service),
         period: requested.period.requested().filter(|_| is_service),
         renewable: params.renewable && is_service,
@@ -151,7 +151,14 @@ pub fn login(
             renewal: Secret::new(renewal),
         }),
     };
-    let issued = plan(context, None, record, Some(entity), life.warnings, random)?;
+    let issued = plan(
+        context,
+        None,
+        record,
+        Some(entity),
+        lifetime.warnings,
+        random,
+    )?;
     txn.append(issued.txn);
     Ok(Plan { txn, ..issued })
 }

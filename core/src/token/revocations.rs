@@ -47,12 +47,12 @@ enum TrackedKey {
 impl Revocations {
     /// Loads the whole set, after a state has been opened or replaced.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
-        let mut set = Self::default();
+        let mut revocations = Self::default();
         for (mut start, end) in tables() {
             loop {
                 let rows = store.scan(&start, &end, LOAD_ROWS)?;
                 for (key, stored) in &rows {
-                    set.put(key, stored.mod_revision);
+                    revocations.put(key, stored.mod_revision);
                 }
                 match rows.last() {
                     Some((last, _)) if rows.len() == LOAD_ROWS => {
@@ -63,8 +63,8 @@ impl Revocations {
             }
         }
         let last_path = store.get(&last_path_key())?;
-        set.last_path = last_path.map(|row| row.mod_revision);
-        Ok(set)
+        revocations.last_path = last_path.map(|row| row.mod_revision);
+        Ok(revocations)
     }
 
     /// Returns whether a change to this key affects the set.
@@ -264,9 +264,12 @@ fn parse_key(key: &[u8]) -> Option<TrackedKey> {
 }
 
 /// Returns the next key in round-robin order, so that one long cleanup does not starve the others.
-fn next<'a, K: Ord + Hash + Clone>(set: &'a SharedMap<K, u64>, after: Option<&K>) -> Option<&'a K> {
-    let later = after.and_then(|after| set.after(after));
-    later.or_else(|| set.first()).map(|(key, _)| key)
+fn next<'a, K: Ord + Hash + Clone>(
+    keys: &'a SharedMap<K, u64>,
+    after: Option<&K>,
+) -> Option<&'a K> {
+    let later = after.and_then(|after| keys.after(after));
+    later.or_else(|| keys.first()).map(|(key, _)| key)
 }
 
 #[cfg(test)]
@@ -280,42 +283,45 @@ mod tests {
 
     #[test]
     fn tombstone_revokes_only_tokens_created_at_or_before_it() {
-        let mut set = Revocations::default();
-        set.put(&key_of::<Tombstones>(&hash(1)), 10);
-        set.put(&key_of::<Tokens>(&hash(2)), 10);
-        assert!(set.revokes_token(&hash(1), &[], 10));
-        assert!(!set.revokes_token(&hash(1), &[], 11));
-        assert!(set.revokes_token(&hash(3), &[hash(5), hash(1)], 9));
-        assert!(!set.revokes_token(&hash(2), &[], 1));
-        set.delete(&key_of::<Tombstones>(&hash(1)));
-        assert_eq!(set, Revocations::default());
+        let mut revocations = Revocations::default();
+        revocations.put(&key_of::<Tombstones>(&hash(1)), 10);
+        revocations.put(&key_of::<Tokens>(&hash(2)), 10);
+        assert!(revocations.revokes_token(&hash(1), &[], 10));
+        assert!(!revocations.revokes_token(&hash(1), &[], 11));
+        assert!(revocations.revokes_token(&hash(3), &[hash(5), hash(1)], 9));
+        assert!(!revocations.revokes_token(&hash(2), &[], 1));
+        revocations.delete(&key_of::<Tombstones>(&hash(1)));
+        assert_eq!(revocations, Revocations::default());
     }
 
     #[test]
     fn orphan_marker_detaches_descendants_from_higher_ancestors() {
-        let mut set = Revocations::default();
-        set.put(&key_of::<OrphanMarkers>(&hash(2)), 10);
+        let mut revocations = Revocations::default();
+        revocations.put(&key_of::<OrphanMarkers>(&hash(2)), 10);
         let chain = [hash(1), hash(2), hash(3)];
-        assert_eq!(set.effective_ancestors(&chain, 10), [hash(3)]);
-        assert_eq!(set.effective_ancestors(&chain, 11), chain);
-        assert_eq!(set.effective_ancestors(&chain[..2], 5), []);
-        set.put(&key_of::<OrphanMarkers>(&hash(3)), 12);
-        assert_eq!(set.effective_ancestors(&chain, 10), []);
+        assert_eq!(revocations.effective_ancestors(&chain, 10), [hash(3)]);
+        assert_eq!(revocations.effective_ancestors(&chain, 11), chain);
+        assert_eq!(revocations.effective_ancestors(&chain[..2], 5), []);
+        revocations.put(&key_of::<OrphanMarkers>(&hash(3)), 12);
+        assert_eq!(revocations.effective_ancestors(&chain, 10), []);
     }
 
     #[test]
     fn ranges_are_exact() {
-        let mut set = Revocations::default();
+        let mut revocations = Revocations::default();
         for n in 1..=4 {
-            set.put(&key_of::<Tombstones>(&hash(n)), 1);
-            set.put(&key_of::<OrphanMarkers>(&hash(n)), 1);
+            revocations.put(&key_of::<Tombstones>(&hash(n)), 1);
+            revocations.put(&key_of::<OrphanMarkers>(&hash(n)), 1);
         }
-        set.delete_range(
+        revocations.delete_range(
             &key_of::<Tombstones>(&hash(2)),
             &key_of::<Tombstones>(&hash(4)),
         );
-        assert_eq!(set.tombstones().collect::<Vec<_>>(), [&hash(1), &hash(4)]);
-        assert_eq!(set.markers().count(), 4);
+        assert_eq!(
+            revocations.tombstones().collect::<Vec<_>>(),
+            [&hash(1), &hash(4)]
+        );
+        assert_eq!(revocations.markers().count(), 4);
         assert!(!Revocations::tracks_key(&key_of::<Tokens>(&hash(1))));
         let (start, end) = range_of::<Tombstones>(&[]);
         assert!(Revocations::tracks_range(&start, &end));
@@ -329,27 +335,27 @@ mod tests {
             let hashes: Vec<u8> = names.iter().flat_map(|n| [*n; 16]).collect();
             NameChain::from_slice(&hashes).unwrap()
         };
-        let mut set = Revocations::default();
-        set.put(&key_of::<PrefixTombstones>(&chain(&[1, 2])), 10);
-        assert!(set.revokes_lease(&chain(&[1, 2, 3]), 10));
-        assert!(set.revokes_lease(&chain(&[1, 2]), 1));
-        assert!(!set.revokes_lease(&chain(&[1, 2, 3]), 11));
-        assert!(!set.revokes_lease(&chain(&[1, 3, 2]), 1));
-        assert!(!set.revokes_lease(&chain(&[1]), 1));
+        let mut revocations = Revocations::default();
+        revocations.put(&key_of::<PrefixTombstones>(&chain(&[1, 2])), 10);
+        assert!(revocations.revokes_lease(&chain(&[1, 2, 3]), 10));
+        assert!(revocations.revokes_lease(&chain(&[1, 2]), 1));
+        assert!(!revocations.revokes_lease(&chain(&[1, 2, 3]), 11));
+        assert!(!revocations.revokes_lease(&chain(&[1, 3, 2]), 1));
+        assert!(!revocations.revokes_lease(&chain(&[1]), 1));
         let (start, end) = range_of::<PrefixTombstones>(&[]);
-        set.delete_range(&start, &end);
-        assert_eq!(set, Revocations::default());
+        revocations.delete_range(&start, &end);
+        assert_eq!(revocations, Revocations::default());
     }
 
     #[test]
     fn next_tombstone_wraps_around() {
-        let mut set = Revocations::default();
-        assert_eq!(set.next_tombstone(None), None);
+        let mut revocations = Revocations::default();
+        assert_eq!(revocations.next_tombstone(None), None);
         for n in 1..=3 {
-            set.put(&key_of::<Tombstones>(&hash(n)), 1);
+            revocations.put(&key_of::<Tombstones>(&hash(n)), 1);
         }
-        assert_eq!(set.next_tombstone(None), Some(&hash(1)));
-        assert_eq!(set.next_tombstone(Some(&hash(1))), Some(&hash(2)));
-        assert_eq!(set.next_tombstone(Some(&hash(3))), Some(&hash(1)));
+        assert_eq!(revocations.next_tombstone(None), Some(&hash(1)));
+        assert_eq!(revocations.next_tombstone(Some(&hash(1))), Some(&hash(2)));
+        assert_eq!(revocations.next_tombstone(Some(&hash(3))), Some(&hash(1)));
     }
 }

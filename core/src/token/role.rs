@@ -188,12 +188,12 @@ fn check(role: &TokenRoleRecord) -> Result<(), TokenError> {
         RoleTokenType::Batch | RoleTokenType::DefaultBatch
     ) {
         let never = "cannot be set for batch tokens";
-        for (field, set) in [
+        for (field, is_set) in [
             ("token_period", role.period.is_some()),
             ("token_explicit_max_ttl", role.explicit_max_ttl.is_some()),
             ("token_num_uses", role.num_uses.is_some()),
         ] {
-            if set {
+            if is_set {
                 return Err(TokenError::argument(field, never));
             }
         }

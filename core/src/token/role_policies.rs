@@ -50,11 +50,12 @@ pub(super) fn policies(
             )));
         }
     }
-    let set = PolicySet::new(candidates).map_err(|error| invalid(error.to_string()))?;
+    let granted = PolicySet::new(candidates).map_err(|error| invalid(error.to_string()))?;
     if !with_default {
-        return Ok(set);
+        return Ok(granted);
     }
-    set.with_default()
+    granted
+        .with_default()
         .map_err(|error| invalid(error.to_string()))
 }
 
@@ -112,7 +113,7 @@ mod tests {
             .collect()
     }
 
-    fn set(texts: &[&str]) -> PolicySet {
+    fn policy_set(texts: &[&str]) -> PolicySet {
         PolicySet::new(names(texts)).unwrap()
     }
 
@@ -127,8 +128,8 @@ mod tests {
     }
 
     fn resolve(lists: [&[&str]; 4], requested: &[&str]) -> Option<String> {
-        let parent = set(&["default", "parent"]);
-        let resolved = policies(&role(lists), &set(requested), &parent, false).ok()?;
+        let parent = policy_set(&["default", "parent"]);
+        let resolved = policies(&role(lists), &policy_set(requested), &parent, false).ok()?;
         Some(
             resolved
                 .iter()
@@ -196,12 +197,18 @@ mod tests {
             ..role([&["p"], &[], &[], &[]])
         };
         assert_eq!(
-            policies(&none, &set(&[]), &set(&[]), false).unwrap(),
-            set(&["p"])
+            policies(&none, &policy_set(&[]), &policy_set(&[]), false).unwrap(),
+            policy_set(&["p"])
         );
         assert_eq!(
-            policies(&role([&["p"], &[], &[], &[]]), &set(&[]), &set(&[]), true).unwrap(),
-            set(&["p"])
+            policies(
+                &role([&["p"], &[], &[], &[]]),
+                &policy_set(&[]),
+                &policy_set(&[]),
+                true
+            )
+            .unwrap(),
+            policy_set(&["p"])
         );
     }
 

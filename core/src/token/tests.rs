@@ -239,12 +239,12 @@ impl TestCluster {
         &mut self,
         caller: &TokenId,
         target: TokenTarget,
-        by: TtlRequest,
+        increment: TtlRequest,
     ) -> Result<RenewedToken, TokenError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             renew(
-                &authorize(context, &caller, Renew(target, by))?,
+                &authorize(context, &caller, Renew(target, increment))?,
                 None,
                 random,
             )

@@ -188,11 +188,11 @@ pub fn rewrap(
     random: &mut dyn Random,
 ) -> Result<Plan<WrappingToken>, RequestError> {
     let entry = find(context, id)?;
-    let taken = take_response(context, &entry, random)?;
+    let unwrapped = take_response(context, &entry, random)?;
     let info = info(&entry);
     let path = &info.creation_path;
-    let mut plan = wrap(context, path, info.ttl, taken.response, random)?;
-    plan.txn.append(taken.txn);
+    let mut plan = wrap(context, path, info.ttl, unwrapped.response, random)?;
+    plan.txn.append(unwrapped.txn);
     Ok(plan)
 }
 

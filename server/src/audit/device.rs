@@ -247,8 +247,8 @@ mod tests {
         assert!(!device.can_open().await);
         assert!(device.problem().is_some());
         fs::create_dir(dir.path().join("later")).unwrap();
-        let by = Instant::now() + Duration::from_secs(30);
-        while device.problem().is_some() && Instant::now() < by {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while device.problem().is_some() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(device.problem(), None);

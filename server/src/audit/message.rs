@@ -27,9 +27,10 @@ pub fn request_fields_json(call: &dyn AnyCall) -> Option<String> {
 }
 
 fn fields(message: &DynamicMessage) -> Map<String, Value> {
-    let all = message.fields();
-    let all = all.map(|(field, value)| (field.name().to_owned(), json(&field.kind(), value)));
-    all.collect()
+    let entries = message.fields();
+    let entries =
+        entries.map(|(field, value)| (field.name().to_owned(), json(&field.kind(), value)));
+    entries.collect()
 }
 
 fn json(kind: &Kind, value: &Wire) -> Value {

@@ -66,8 +66,8 @@ impl Audit {
             config.devices.iter().all(|new| new.path != api_device.path)
         };
         let api_device = old.api_devices().filter(is_not_configured);
-        let all = config.devices.iter().chain(api_device).cloned();
-        let opened = all.map(|new| old.open_replacement(new));
+        let configs = config.devices.iter().chain(api_device).cloned();
+        let opened = configs.map(|new| old.open_replacement(new));
         let (devices, problems): (Vec<_>, Vec<_>) = join_all(opened).await.into_iter().unzip();
         self.active.store(Arc::new(ActiveDevices {
             config,
@@ -122,13 +122,13 @@ impl Audit {
     /// Returns the devices, sorted by path.
     pub fn list(&self) -> Vec<AuditDevice> {
         let active = self.active.load();
-        let mut all: Vec<_> = active
+        let mut listed: Vec<_> = active
             .devices
             .iter()
             .map(|found| found.config.clone())
             .collect();
-        all.sort_by(|one, other| one.path.cmp(&other.path));
-        all
+        listed.sort_by(|one, other| one.path.cmp(&other.path));
+        listed
     }
 
     /// Checks that devices can be created through the API, and returns whether they may have a line
@@ -268,8 +268,8 @@ impl ActiveDevices {
 
     /// Returns the devices that were created through the API.
     fn api_devices(&self) -> impl Iterator<Item = &AuditDevice> {
-        let all = self.devices.iter().map(|device| &device.config);
-        all.filter(|device| {
+        let configs = self.devices.iter().map(|device| &device.config);
+        configs.filter(|device| {
             self.config
                 .devices
                 .iter()

@@ -152,9 +152,9 @@ impl OrphanSearch {
             let orphans = orphans.await.map_err(|error| error.message)?;
             for users in orphans.chunks(CREDENTIAL_REVOCATION_BATCH) {
                 let results = driver.drop_users(server, users).await?;
-                let gone = results.iter().filter(|refused| refused.is_none()).count();
+                let dropped = results.iter().filter(|refused| refused.is_none()).count();
                 tracing::info!(
-                    users_dropped = gone,
+                    users_dropped = dropped,
                     "dropped database users without a lease"
                 );
                 let late = (results.len() < users.len())

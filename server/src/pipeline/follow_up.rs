@@ -131,10 +131,10 @@ type IssueOutcome = Result<Option<SavedResponse>, Error>;
 impl IssueTask {
     async fn run(self, caller: oneshot::Sender<IssueOutcome>) {
         let begin_ms_max = Drivers::create_begin_ms_max(&self.issue.create);
-        let latest = self.issue.started_at.get() + begin_ms_max;
+        let begin_deadline_ms = self.issue.started_at.get() + begin_ms_max;
         let node = &self.state.node;
         // After this time, the next active node may treat the attempt as abandoned.
-        let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
+        let is_in_time = || node.is_active() && node.cluster_time_ms() <= begin_deadline_ms;
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
         let (drivers, marker) = (
             &self.credentials.drivers,

@@ -27,8 +27,8 @@ impl Pipeline {
         let Some(keys) = self.state.keys.get() else {
             return Ok(RateLimitHeaders::default());
         };
-        let taken = (self.rates).take(&keys, &self.state.node, path, request.remote_addr());
-        taken.map_err(|limited: RateLimited| {
+        let admitted = (self.rates).take(&keys, &self.state.node, path, request.remote_addr());
+        admitted.map_err(|limited: RateLimited| {
             let mut status = Status::from(limited.error());
             limited.write_to(status.metadata_mut());
             status

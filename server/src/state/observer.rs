@@ -76,15 +76,15 @@ impl ApplyObserver for StateObserver {
             return;
         }
         // The clone shares its unchanged parts with the set that readers hold.
-        let mut set = Revocations::clone(&self.revoked.snapshot());
+        let mut revocations = Revocations::clone(&self.revoked.snapshot());
         for change in applied.changes {
             match change {
-                Change::Put { key, revision, .. } => set.put(key, *revision),
-                Change::Delete { key, .. } => set.delete(key),
-                Change::DeleteRange { start, end, .. } => set.delete_range(start, end),
+                Change::Put { key, revision, .. } => revocations.put(key, *revision),
+                Change::Delete { key, .. } => revocations.delete(key),
+                Change::DeleteRange { start, end, .. } => revocations.delete_range(start, end),
             }
         }
-        self.revoked.0.store(Arc::new(set));
+        self.revoked.0.store(Arc::new(revocations));
         self.wakeup.revocations_changed();
     }
 
@@ -99,7 +99,7 @@ impl ApplyObserver for StateObserver {
                 Revocations::load(&state).map_err(|error| error.to_string())
             });
         match loaded {
-            Ok(set) => self.revoked.0.store(Arc::new(set)),
+            Ok(revocations) => self.revoked.0.store(Arc::new(revocations)),
             Err(error) => {
                 // Without the set, a revoked token could be accepted as valid.
                 tracing::error!(%error, "failed to load the revocations of the new state; aborting");

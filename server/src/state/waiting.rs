@@ -170,18 +170,18 @@ mod tests {
     async fn waiters_are_limited_by_count_and_bytes() {
         let waiting = WaitLimiter::default();
         let remaining = Duration::from_secs(9);
-        let mut all = Vec::new();
+        let mut waiters = Vec::new();
         for _ in 0..WAITING_CALLS_MAX {
             let mut one = active_node_wait(&waiting, remaining, 1);
             assert!(one.wait().await);
-            all.push(one);
+            waiters.push(one);
             tokio::time::advance(Duration::ZERO).await;
         }
         assert!(
             !active_node_wait(&waiting, remaining, 1).wait().await,
             "the count limit must apply"
         );
-        all.clear();
+        waiters.clear();
         let mut large = active_node_wait(&waiting, remaining, WAITING_BYTES_MAX);
         assert!(large.wait().await);
         assert!(

@@ -81,8 +81,8 @@ impl ExpirationWakeup {
 
     /// Reports that a state at `revision` was pinned. If the taken notification is not yet visible
     /// in it, it is put back, so that the next step reads that range again.
-    pub fn confirm_pinned(&self, taken: Option<(UnixMillis, u64)>, revision: u64) {
-        if let Some((earliest, written)) = taken
+    pub fn confirm_pinned(&self, pending: Option<(UnixMillis, u64)>, revision: u64) {
+        if let Some((earliest, written)) = pending
             && revision < written
         {
             self.expiry_written(earliest, written);
@@ -132,14 +132,14 @@ mod tests {
     fn notification_is_repeated_until_its_row_is_readable() {
         let wakeup = ExpirationWakeup::default();
         wakeup.expiry_written(at(5), 9);
-        let taken = wakeup.take();
-        wakeup.confirm_pinned(taken, 8);
+        let pending = wakeup.take();
+        wakeup.confirm_pinned(pending, 8);
         assert_eq!(wakeup.take(), Some((at(5), 9)));
         // An earlier time was written meanwhile, so the two notifications merge.
         wakeup.expiry_written(at(3), 10);
-        wakeup.confirm_pinned(taken, 8);
+        wakeup.confirm_pinned(pending, 8);
         assert_eq!(wakeup.take(), Some((at(3), 10)));
-        wakeup.confirm_pinned(taken, 9);
+        wakeup.confirm_pinned(pending, 9);
         wakeup.confirm_pinned(None, 0);
         assert_eq!(wakeup.take(), None);
     }

@@ -64,7 +64,7 @@ struct Arguments {
 
 impl Arguments {
     fn parse() -> Option<Self> {
-        let mut all = std::env::args().skip(1);
+        let mut arguments = std::env::args().skip(1);
         let (mut data, mut name, mut peer, mut control) = (None, None, None, None);
         let (mut sealed, mut seeds) = (false, Vec::new());
         let (mut snapshot_log_bytes, mut trailing_entries) = (SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES);
@@ -74,12 +74,12 @@ impl Arguments {
             election_min_ms: 400,
             election_max_ms: 800,
         };
-        while let Some(flag) = all.next() {
+        while let Some(flag) = arguments.next() {
             if flag == "--sealed" {
                 sealed = true;
                 continue;
             }
-            let value = all.next()?;
+            let value = arguments.next()?;
             match flag.as_str() {
                 "--data" => data = Some(PathBuf::from(value)),
                 "--name" => name = Some(value),

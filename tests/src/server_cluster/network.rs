@@ -79,13 +79,13 @@ impl Network {
             ip(&format!("-n {namespace} link set lo up"))?;
         }
         // The clients' interface, in the test's own namespace.
-        let (outer, own) = (&self.name, self.address(254));
+        let (outer, host_address) = (&self.name, self.address(254));
         ip(&format!(
             "-n {hub} link add clients type veth peer name {outer} netns {}",
             std::process::id()
         ))?;
         ip(&format!("-n {hub} link set clients master br0 up"))?;
-        ip(&format!("address add {own}/24 dev {outer}"))?;
+        ip(&format!("address add {host_address}/24 dev {outer}"))?;
         ip(&format!("link set {outer} up")).map(drop)
     }
 

@@ -69,7 +69,7 @@ impl SlowHardware {
             .iter()
             .map(|node| (node.peer, Arc::default()))
             .collect();
-        let mut all = Vec::new();
+        let mut attached = Vec::new();
         for (node, (_, shaper)) in nodes.iter_mut().zip(&peers) {
             let mut ports = String::new();
             for (target, remote) in peers.iter().filter(|(peer, _)| *peer != node.peer) {
@@ -86,12 +86,12 @@ impl SlowHardware {
             ];
             node.environment
                 .extend(variables.map(|(name, value)| (name.to_owned(), value)));
-            all.push(Self {
+            attached.push(Self {
                 sync_delay: File::options().write(true).open(file)?,
                 shaper: shaper.clone(),
             });
         }
-        Ok(all)
+        Ok(attached)
     }
 
     /// Sets how long each fsync takes, including those that are running.
@@ -107,7 +107,12 @@ impl SlowHardware {
     }
 }
 
-async fn proxy(listener: TcpListener, target: SocketAddr, own: SharedShaper, remote: SharedShaper) {
+async fn proxy(
+    listener: TcpListener,
+    target: SocketAddr,
+    local: SharedShaper,
+    remote: SharedShaper,
+) {
     while let Ok((client, _)) = listener.accept().await {
         let Ok(server) = TcpStream::connect(target).await else {
             continue;
@@ -115,8 +120,8 @@ async fn proxy(listener: TcpListener, target: SocketAddr, own: SharedShaper, rem
         let _ = (client.set_nodelay(true), server.set_nodelay(true));
         let (from_client, to_client) = client.into_split();
         let (from_server, to_server) = server.into_split();
-        tokio::spawn(pipe(from_client, to_server, own.clone(), remote.clone()));
-        tokio::spawn(pipe(from_server, to_client, remote.clone(), own.clone()));
+        tokio::spawn(pipe(from_client, to_server, local.clone(), remote.clone()));
+        tokio::spawn(pipe(from_server, to_client, remote.clone(), local.clone()));
     }
 }
 

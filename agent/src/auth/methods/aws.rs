@@ -126,7 +126,9 @@ impl Aws {
         let role = required_string(&mut section, "role")?;
         let poll = section.duration("credential_poll_interval")?;
         let mut optional = |key| -> Result<Option<String>, ConfigError> {
-            Ok(section.parse(key, as_string)?.map(|set| set.value))
+            Ok(section
+                .parse(key, as_string)?
+                .map(|configured| configured.value))
         };
         let region = optional("region")?.unwrap_or_default();
         let header_value = optional("header_value")?.unwrap_or_default();
@@ -142,7 +144,7 @@ impl Aws {
             role,
             region,
             header_value,
-            poll: poll.map_or(POLL, |set| set.value),
+            poll: poll.map_or(POLL, |configured| configured.value),
             static_keys,
             finder: Arc::default(),
             last_key_id: None,

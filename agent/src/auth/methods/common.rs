@@ -34,7 +34,7 @@ pub(super) fn login(path: &str, fields: &[(&str, &str)]) -> Result<LoginCredenti
 /// Parses a required string.
 pub(super) fn required_string(section: &mut Section, key: &str) -> Result<String, ConfigError> {
     match section.parse(key, as_string)? {
-        Some(set) => Ok(set.value),
+        Some(configured) => Ok(configured.value),
         None => Err(section.error(key, "is required")),
     }
 }

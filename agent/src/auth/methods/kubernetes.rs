@@ -40,7 +40,10 @@ impl Kubernetes {
         let role = required_string(&mut section, "role")?;
         let path = section.parse("token_path", as_string)?;
         section.finish(warnings)?;
-        let path = path.map_or_else(|| DEFAULT_TOKEN_PATH.to_owned(), |set| set.value);
+        let path = path.map_or_else(
+            || DEFAULT_TOKEN_PATH.to_owned(),
+            |configured| configured.value,
+        );
         Ok(Self {
             role,
             token: SecretFile::new(PathBuf::from(path)),

@@ -22,7 +22,7 @@ impl TestReview {
     fn with(annotations: &[(&str, Value)]) -> Self {
         let mut request = Self(serde_json::from_str(REVIEW).unwrap());
         for (name, value) in annotations {
-            let all = request.pod()["metadata"]["annotations"]
+            let pod_annotations = request.pod()["metadata"]["annotations"]
                 .as_object_mut()
                 .unwrap();
             let full = match name.contains('/') {
@@ -30,8 +30,8 @@ impl TestReview {
                 false => format!("{}{name}", PREFIXES[0]),
             };
             match value {
-                Value::Null => all.remove(&full),
-                value => all.insert(full, value.clone()),
+                Value::Null => pod_annotations.remove(&full),
+                value => pod_annotations.insert(full, value.clone()),
             };
         }
         request
@@ -89,8 +89,8 @@ impl ReviewResult {
     }
 
     fn container(&self, kind: &str, name: &str) -> &Value {
-        let all = self.pod["spec"][kind].as_array().unwrap();
-        all.iter().find(|item| item["name"] == name).unwrap()
+        let items = self.pod["spec"][kind].as_array().unwrap();
+        items.iter().find(|item| item["name"] == name).unwrap()
     }
 
     /// Returns the configuration of one of the pod's agents.
@@ -124,8 +124,9 @@ fn injection_matches_vaults_injector() {
     assert_eq!(result.response["warnings"], Value::Null);
     let spec = &result.pod["spec"];
     let names = |kind: &str| {
-        let all = spec[kind].as_array().unwrap().iter();
-        all.map(|item| item["name"].as_str().unwrap())
+        let items = spec[kind].as_array().unwrap().iter();
+        items
+            .map(|item| item["name"].as_str().unwrap())
             .collect::<Vec<_>>()
     };
     assert_eq!(names("initContainers"), ["migrate", "vault-agent-init"]);

@@ -37,13 +37,13 @@ fn assert_config_loads(result: &ReviewResult) {
         ("initContainers", "vault-agent-init"),
         ("containers", "vault-agent"),
     ] {
-        let all = result.pod["spec"][kind].as_array().unwrap();
-        let Some(agent) = all.iter().find(|item| item["name"] == name) else {
+        let containers = result.pod["spec"][kind].as_array().unwrap();
+        let Some(agent) = containers.iter().find(|item| item["name"] == name) else {
             continue;
         };
         let value = |name: &str| {
-            let mut all = agent["env"].as_array().unwrap().iter();
-            let found = all.find(|item| item["name"] == name);
+            let mut variables = agent["env"].as_array().unwrap().iter();
+            let found = variables.find(|item| item["name"] == name);
             found
                 .map_or("", |item| item["value"].as_str().unwrap())
                 .to_owned()
@@ -68,8 +68,8 @@ fn assert_config_loads(result: &ReviewResult) {
 }
 
 fn names(list: &Value) -> Vec<&str> {
-    let all = list.as_array().unwrap().iter();
-    all.map(|item| item["name"].as_str().unwrap()).collect()
+    let items = list.as_array().unwrap().iter();
+    items.map(|item| item["name"].as_str().unwrap()).collect()
 }
 
 #[test]
@@ -188,9 +188,9 @@ fn pod_with_most_annotations() {
     for (index, path) in sinks.as_array().unwrap().iter().enumerate() {
         assert_eq!(config["auto_auth"]["sink"][index]["config"]["path"], *path);
     }
-    let once = result.config("initContainers", "vault-agent-init");
+    let init_config = result.config("initContainers", "vault-agent-init");
     assert_eq!(
-        [&once["listener"], &once["cache"]],
+        [&init_config["listener"], &init_config["cache"]],
         [&Value::Null, &Value::Null]
     );
 }

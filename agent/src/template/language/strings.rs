@@ -30,10 +30,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`trim \"xy\" .`: removes these characters from both ends.",
         |_, args| {
-            let set = args.text(0)?;
+            let cutset = args.text(0)?;
             text(
                 args.text(1)?
-                    .trim_matches(|character| set.contains(character)),
+                    .trim_matches(|character| cutset.contains(character)),
             )
         },
     ),

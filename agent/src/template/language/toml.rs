@@ -59,15 +59,15 @@ fn inline(value: &Value) -> String {
         Value::String(text) => quoted(text),
         Value::Float(number) if number.fract() == 0.0 => format!("{number:.1}"),
         Value::List(list) => {
-            let all: Vec<_> = list.iter().map(inline).collect();
-            format!("[{}]", all.join(", "))
+            let items: Vec<_> = list.iter().map(inline).collect();
+            format!("[{}]", items.join(", "))
         }
         Value::Map(map) => {
             let entries = map.iter();
-            let all: Vec<_> = entries
+            let pairs: Vec<_> = entries
                 .map(|(key, value)| format!("{} = {}", name(key), inline(value)))
                 .collect();
-            format!("{{{}}}", all.join(", "))
+            format!("{{{}}}", pairs.join(", "))
         }
         other => other.to_string(),
     }

@@ -225,15 +225,21 @@ fn custom_secret_id_is_registered_and_destroyed() {
 fn deleting_role_deletes_secret_ids() {
     let mut world = cluster(6, json!({}));
     let before = rows(&world);
-    let all: Vec<_> = (0..20).map(|_| secret_id(&mut world, json!({}))).collect();
+    let secret_ids: Vec<_> = (0..20).map(|_| secret_id(&mut world, json!({}))).collect();
     let listed = world.list(&format!("{ROLE}/secret-id")).unwrap();
     assert_eq!(listed.len(), 20);
     world.delete(ROLE).unwrap();
     assert_eq!(rows(&world), before - 2);
-    assert_eq!(reason(log_in(&mut world, &all[0])), "WRONG_CREDENTIALS");
+    assert_eq!(
+        reason(log_in(&mut world, &secret_ids[0])),
+        "WRONG_CREDENTIALS"
+    );
     // A new role with the same name and role ID does not accept the old secret IDs.
     world.write(ROLE, json!({"role_id": "app-id"})).unwrap();
-    assert_eq!(reason(log_in(&mut world, &all[1])), "WRONG_CREDENTIALS");
+    assert_eq!(
+        reason(log_in(&mut world, &secret_ids[1])),
+        "WRONG_CREDENTIALS"
+    );
     let none = world.list(&format!("{ROLE}/secret-id"));
     assert_eq!(reason(none), "SECRET_NOT_FOUND");
 }
@@ -388,8 +394,8 @@ fn roles_are_managed() {
     let mut world = cluster(11, json!({"role_id": "one"}));
     assert_eq!(world.list("auth/a/role").unwrap(), ["app"]);
     assert!(world.exists("auth/a/role/APP") && !world.exists("auth/a/role/b"));
-    let taken = world.write("auth/a/role/b", json!({"role_id": "app-id"}));
-    assert_eq!(reason(taken), "INVALID_ARGUMENT");
+    let duplicate = world.write("auth/a/role/b", json!({"role_id": "app-id"}));
+    assert_eq!(reason(duplicate), "INVALID_ARGUMENT");
     // The previous role ID can be reused.
     world
         .write(

@@ -117,15 +117,15 @@ pub(super) fn policies<M: PolicyMapping>(
     scope: &Scope<'_>,
     names: &[String],
 ) -> Result<PolicySet, RequestError> {
-    let mut all = Vec::new();
+    let mut policy_names = Vec::new();
     for name in names.iter().map(String::as_str).chain([DEFAULT]) {
         let found = scope.get::<M>(&name.to_ascii_lowercase())?;
-        all.extend(
+        policy_names.extend(
             found
                 .map(|found| found.policies().names)
                 .unwrap_or_default(),
         );
     }
-    let policies = PolicySet::parse(all.iter().map(String::as_str));
+    let policies = PolicySet::parse(policy_names.iter().map(String::as_str));
     policies.map_err(|error| RequestError::argument("token", error))
 }

@@ -49,9 +49,9 @@ impl Member {
         let mut organization = None;
         pages(|page| {
             let found = get(&format!("user/orgs?{page}"))?;
-            let mut all = found.as_array().ok_or(unexpected_response())?.iter();
-            let has_more = all.len() > 0;
-            organization = all
+            let mut organizations = found.as_array().ok_or(unexpected_response())?.iter();
+            let has_more = organizations.len() > 0;
+            organization = organizations
                 .find(|one| is_configured_org(one, config))
                 .map(|one| text(&one["login"]));
             Ok(has_more && organization.is_none())
@@ -61,12 +61,12 @@ impl Member {
         let mut teams = Vec::new();
         pages(|page| {
             let found = get(&format!("user/teams?{page}"))?;
-            let all = found.as_array().ok_or(unexpected_response())?;
-            let org_teams = all
+            let page_teams = found.as_array().ok_or(unexpected_response())?;
+            let org_teams = page_teams
                 .iter()
                 .filter(|team| is_configured_org(&team["organization"], config));
             teams.extend(org_teams.flat_map(|team| [text(&team["name"]), text(&team["slug"])]));
-            Ok(!all.is_empty())
+            Ok(!page_teams.is_empty())
         })?;
         teams.retain(|name| !name.is_empty());
         Ok(Self {

@@ -118,15 +118,15 @@ fn unknown_user_causes_same_hash_work() {
 fn users_are_managed() {
     let mut world = cluster(3);
     let expected_user = |changes: Value| {
-        let mut all = json!({
+        let mut body = json!({
             "token_bound_cidrs": [], "token_explicit_max_ttl": 0, "token_max_ttl": 0,
             "token_no_default_policy": false, "token_num_uses": 0, "token_period": 0,
             "token_policies": ["maker", "p"], "token_ttl": 3600, "token_type": "default",
         });
         for (name, value) in changes.as_object().unwrap() {
-            all[name] = value.clone();
+            body[name] = value.clone();
         }
-        all
+        body
     };
     assert_eq!(
         world.read("auth/up/users/ann").unwrap(),
@@ -204,13 +204,13 @@ fn token_is_renewable_while_user_is_unchanged() {
     world.advance_seconds(600);
     let renewed = world.renew(&ann).unwrap();
     assert_eq!(renewed.info.ttl.unwrap().as_seconds(), 3600);
-    let set = |world: &mut TestCluster, policies: &str| {
+    let set_policies = |world: &mut TestCluster, policies: &str| {
         let data = json!({ "policies": policies });
         world.write("auth/up/users/ann/policies", data).unwrap();
     };
-    set(&mut world, "p");
+    set_policies(&mut world, "p");
     assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
-    set(&mut world, "maker,p");
+    set_policies(&mut world, "maker,p");
     assert_eq!(reason(world.renew(&ann)), "OK");
     world.delete("auth/up/users/ann").unwrap();
     assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");

@@ -249,8 +249,13 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
             return Ok(paths);
         };
         start = successor(&key_of::<CubbyholeSecrets>(&last.key));
-        let own = |row: &Row<CubbyholeSecrets>| row.create_revision >= entry.created_revision();
-        paths.extend(rows.into_iter().filter(own).map(|row| row.value.path));
+        let belongs_to_token =
+            |row: &Row<CubbyholeSecrets>| row.create_revision >= entry.created_revision();
+        paths.extend(
+            rows.into_iter()
+                .filter(belongs_to_token)
+                .map(|row| row.value.path),
+        );
     }
 }
 

@@ -68,8 +68,10 @@ mod tests {
         };
         assert!(!is_dark(0, 0) || begin == 0);
         let middle = |at| begin + at * scale + scale / 2;
-        let all = (0..modules).flat_map(|y| (0..modules).map(move |x| (x, y)));
-        all.map(|(x, y)| is_dark(middle(x), middle(y))).collect()
+        let coordinates = (0..modules).flat_map(|y| (0..modules).map(move |x| (x, y)));
+        coordinates
+            .map(|(x, y)| is_dark(middle(x), middle(y)))
+            .collect()
     }
 
     #[test]

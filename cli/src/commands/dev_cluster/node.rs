@@ -34,16 +34,16 @@ struct Addresses {
 
 /// Starts the nodes, with their files in `directory`. The first one serves its API on `first`.
 pub(super) fn start_all(directory: &Path, first: SocketAddr) -> Result<Vec<Node>, Failure> {
-    let all = choose_addresses(first).map_err(|error| {
+    let members = choose_addresses(first).map_err(|error| {
         let reason = format!("{error}; choose another address with -dev-listen-address");
         failed(&format!("listen on {first}"), reason)
     })?;
-    let start = |(index, own): (usize, &Addresses)| {
+    let start = |(index, addresses): (usize, &Addresses)| {
         let name = format!("node{}", index + 1);
-        Node::start(directory, &name, *own, &all)
+        Node::start(directory, &name, *addresses, &members)
             .map_err(|error| failed(&format!("start {name}"), error))
     };
-    all.iter().enumerate().map(start).collect()
+    members.iter().enumerate().map(start).collect()
 }
 
 /// Returns distinct free addresses. Fails if `first` is in use, so that the setup never sends
@@ -66,8 +66,13 @@ fn choose_addresses(first: SocketAddr) -> io::Result<Vec<Addresses>> {
     (0..NODES).map(choose).collect()
 }
 
-fn config(name: &str, data: &Path, own: Addresses, all: &[Addresses]) -> io::Result<String> {
-    let retry_join = all.iter().map(|node| {
+fn config(
+    name: &str,
+    data: &Path,
+    addresses: Addresses,
+    members: &[Addresses],
+) -> io::Result<String> {
+    let retry_join = members.iter().map(|node| {
         serde_json::json!({
             "leader_api_addr": format!("http://{}", node.api),
             "leader_peer_addr": node.peer,
@@ -75,9 +80,9 @@ fn config(name: &str, data: &Path, own: Addresses, all: &[Addresses]) -> io::Res
     });
     let config = serde_json::json!({
         "cluster_name": "tenure-dev",
-        "api_addr": format!("http://{}", own.api),
-        "cluster_addr": format!("https://{}", own.peer),
-        "listener": {"tcp": {"address": own.api, "cluster_address": own.peer, "tls_disable": true}},
+        "api_addr": format!("http://{}", addresses.api),
+        "cluster_addr": format!("https://{}", addresses.peer),
+        "listener": {"tcp": {"address": addresses.api, "cluster_address": addresses.peer, "tls_disable": true}},
         "storage": {"raft": {
             "path": serde_json::to_value(data)?,
             "node_id": name,
@@ -98,10 +103,15 @@ fn conflicting_variables() -> impl Iterator<Item = String> {
 }
 
 impl Node {
-    fn start(directory: &Path, name: &str, own: Addresses, all: &[Addresses]) -> io::Result<Self> {
+    fn start(
+        directory: &Path,
+        name: &str,
+        addresses: Addresses,
+        members: &[Addresses],
+    ) -> io::Result<Self> {
         let data = directory.join(name);
         let (config_path, log) = (data.with_extension("json"), data.with_extension("log"));
-        fs::write(&config_path, config(name, &data, own, all)?)?;
+        fs::write(&config_path, config(name, &data, addresses, members)?)?;
         let output = File::create(&log)?;
         let mut command = Command::new(std::env::current_exe()?);
         for variable in conflicting_variables() {
@@ -122,7 +132,7 @@ impl Node {
             pid: child.id().unwrap_or_default(),
             config: config_path,
             log,
-            api: own.api,
+            api: addresses.api,
             child,
         })
     }

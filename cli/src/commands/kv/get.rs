@@ -91,8 +91,8 @@ pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> R
     let location = args.path.resolve(context).await?;
     location.require_versioned()?;
     let unwrapped = location.without_wrapping();
-    let (latest, _) = read(&unwrapped, 0).await?;
-    let current = parse(&latest)?.metadata.version;
+    let (latest_response, _) = read(&unwrapped, 0).await?;
+    let current = parse(&latest_response)?.metadata.version;
     let (old, deleted) = read(&unwrapped, args.version).await?;
     if deleted {
         return Err(Failure::not_found(

@@ -42,7 +42,7 @@ enum GroupBy {
 
 pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let by = match args.by {
+    let group_by = match args.by {
         None => CountLeasesBy::Unspecified,
         Some(GroupBy::Token) => CountLeasesBy::Token,
         Some(GroupBy::Path) => CountLeasesBy::Path,
@@ -50,7 +50,7 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
     };
     let mut total = progress::wait(
         "Counting leases",
-        client.count_leases_with_response(trim_slashes(&args.prefix), by),
+        client.count_leases_with_response(trim_slashes(&args.prefix), group_by),
     )
     .await
     .map_err(|error| Failure::call("counting leases", &error))?;

@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct RecoverArgs {
     /// Data directory of the server (`path` in its storage "raft" stanza)
     #[arg(value_name = "DATA_FOLDER")]
-    folder: PathBuf,
+    data_dir: PathBuf,
 
     /// Skip the confirmation prompt
     #[arg(long)]
@@ -29,7 +29,9 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));
-    let survivor = Survivor::open(&args.folder).await.map_err(|e| failed(&e))?;
+    let survivor = Survivor::open(&args.data_dir)
+        .await
+        .map_err(|e| failed(&e))?;
     context.console.line(&describe(&survivor))?;
     if !args.yes && !is_confirmed(survivor.name()).await? {
         return Err(Failure::local("Nothing was changed."));

@@ -169,7 +169,9 @@ impl PartialFile {
             fs::rename(path, target)?;
         }
         self.path = None;
-        let directory = target.parent().filter(|it| !it.as_os_str().is_empty());
+        let directory = target
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty());
         File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
     }
 }

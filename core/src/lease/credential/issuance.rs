@@ -134,7 +134,7 @@ pub(in crate::lease) fn max_ttl(
     let max = mount.map_or(context.ttl.max_ttl(), |mount| {
         mount.effective_ttls(context.ttl).max_ttl()
     });
-    Ok(credential.max_ttl.map_or(max, |own| own.min(max)))
+    Ok(credential.max_ttl.map_or(max, |role_max| role_max.min(max)))
 }
 
 /// Confirms that the credential was created, and extends its lease to the full TTL from now.

@@ -54,16 +54,16 @@ enum Step {
     /// Renews as the owner, root or an arbitrary token.
     Renew {
         lease: usize,
-        by: usize,
+        actor: usize,
         minutes: u64,
     },
     Revoke {
         lease: usize,
-        by: usize,
+        actor: usize,
     },
     RevokePrefix {
         path: usize,
-        by: Option<usize>,
+        actor: Option<usize>,
     },
     Wait {
         minutes: u64,
@@ -88,10 +88,10 @@ fn step() -> impl Strategy<Value = Step> {
         10 => (index(), path(), minutes())
             .prop_map(|(owner, path, minutes)| Step::Grant { owner, path, minutes }),
         3 => (index(), index(), minutes())
-            .prop_map(|(lease, by, minutes)| Step::Renew { lease, by, minutes }),
-        2 => (index(), index()).prop_map(|(lease, by)| Step::Revoke { lease, by }),
+            .prop_map(|(lease, actor, minutes)| Step::Renew { lease, actor, minutes }),
+        2 => (index(), index()).prop_map(|(lease, actor)| Step::Revoke { lease, actor }),
         2 => (path(), prop::option::of(index()))
-            .prop_map(|(path, by)| Step::RevokePrefix { path, by }),
+            .prop_map(|(path, actor)| Step::RevokePrefix { path, actor }),
         2 => (1u64..40).prop_map(|minutes| Step::Wait { minutes }),
         2 => (1usize..10).prop_map(|limit| Step::Expire { limit }),
         2 => (1usize..5).prop_map(|steps| Step::CleanUp { steps }),
@@ -134,10 +134,10 @@ impl Model {
     }
 
     /// Returns the expected result code when token `by` operates on this lease.
-    fn expected(&self, lease: usize, by: usize) -> &'static str {
-        let may_manage = by == 0 || by == self.leases[lease].owner;
+    fn expected(&self, lease: usize, actor: usize) -> &'static str {
+        let may_manage = actor == 0 || actor == self.leases[lease].owner;
         match (
-            self.token_is_valid(by),
+            self.token_is_valid(actor),
             may_manage && self.lease_is_valid(lease),
         ) {
             (false, _) => "INVALID_TOKEN",
@@ -195,29 +195,29 @@ impl Model {
             }
             Step::Renew {
                 lease,
-                by,
+                actor,
                 minutes: count,
-            } => self.renew(lease, by, count),
-            Step::Revoke { lease, by } => {
-                let Some((lease, by)) = self.pick(lease, by) else {
+            } => self.renew(lease, actor, count),
+            Step::Revoke { lease, actor } => {
+                let Some((lease, actor)) = self.pick(lease, actor) else {
                     return;
                 };
-                let expected = self.expected(lease, by);
-                let caller = self.tokens[by].id.clone();
+                let expected = self.expected(lease, actor);
+                let caller = self.tokens[actor].id.clone();
                 let id = self.leases[lease].id.clone();
                 assert_eq!(reason(self.cluster.revoke_lease(&caller, &id)), expected);
                 self.leases[lease].revoked |= expected == "OK";
             }
-            Step::RevokePrefix { path, by } => {
-                let by = by.map_or(0, |by| by % self.tokens.len());
-                let caller = self.tokens[by].id.clone();
+            Step::RevokePrefix { path, actor } => {
+                let actor = actor.map_or(0, |actor| actor % self.tokens.len());
+                let caller = self.tokens[actor].id.clone();
                 if self.cluster.revoke_leases(&caller, PATHS[path]).is_err() {
-                    return assert!(!self.token_is_valid(by));
+                    return assert!(!self.token_is_valid(actor));
                 }
                 let prefix = format!("{}/", PATHS[path]);
                 for lease in &mut self.leases {
                     let under = lease.id.text().starts_with(&prefix);
-                    lease.revoked |= under && (by == 0 || by == lease.owner);
+                    lease.revoked |= under && (actor == 0 || actor == lease.owner);
                 }
             }
             Step::Wait { minutes: count } => {
@@ -231,14 +231,14 @@ impl Model {
     }
 
     /// Picks a lease and a caller, which is usually its owner or root.
-    fn pick(&self, lease: usize, by: usize) -> Option<(usize, usize)> {
+    fn pick(&self, lease: usize, actor: usize) -> Option<(usize, usize)> {
         let lease = lease.checked_rem(self.leases.len())?;
-        let by = match by % 4 {
+        let actor = match actor % 4 {
             0 | 1 => self.leases[lease].owner,
             2 => 0,
-            _ => by / 4 % self.tokens.len(),
+            _ => actor / 4 % self.tokens.len(),
         };
-        Some((lease, by))
+        Some((lease, actor))
     }
 
     fn create_token(&mut self, parent: usize, ttl: Option<u64>) {
@@ -263,14 +263,14 @@ impl Model {
         }
     }
 
-    fn renew(&mut self, lease: usize, by: usize, count: u64) {
-        let Some((lease, by)) = self.pick(lease, by) else {
+    fn renew(&mut self, lease: usize, actor: usize, count: u64) {
+        let Some((lease, actor)) = self.pick(lease, actor) else {
             return;
         };
-        let expected = self.expected(lease, by);
-        let (caller, id) = (self.tokens[by].id.clone(), self.leases[lease].id.clone());
-        let by = TtlRequest::from(minutes(count));
-        let renewed = self.cluster.renew_lease(&caller, &id, by);
+        let expected = self.expected(lease, actor);
+        let (caller, id) = (self.tokens[actor].id.clone(), self.leases[lease].id.clone());
+        let increment = TtlRequest::from(minutes(count));
+        let renewed = self.cluster.renew_lease(&caller, &id, increment);
         if renewed.is_ok() {
             let last = self.leases[lease]
                 .created
@@ -318,8 +318,8 @@ impl Model {
 
     /// Checks lists and counts for every token and every prefix.
     fn check_lists(&self) {
-        for (by, token) in self.tokens.iter().enumerate() {
-            if !self.token_is_valid(by) {
+        for (actor, token) in self.tokens.iter().enumerate() {
+            if !self.token_is_valid(actor) {
                 continue;
             }
             for prefix in PATHS.iter().chain([&""]) {
@@ -328,7 +328,7 @@ impl Model {
                 };
                 let mut expected: Vec<_> = (0..self.leases.len())
                     .filter(|&n| self.lease_is_valid(n) && under(&self.leases[n]))
-                    .filter(|&n| by == 0 || self.leases[n].owner == by)
+                    .filter(|&n| actor == 0 || self.leases[n].owner == actor)
                     .map(|n| self.leases[n].id.text())
                     .collect();
                 expected.sort();

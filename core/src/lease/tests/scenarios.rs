@@ -346,9 +346,9 @@ fn payload_is_available_only_with_read_permission() {
         cluster.grant_default(&ann, "db/prod"),
         cluster.grant_default(&ann, "web"),
     );
-    let read = |cluster: &TestCluster, by: &TokenId, id: &LeaseId| {
+    let read = |cluster: &TestCluster, caller_id: &TokenId, id: &LeaseId| {
         cluster.read(|context| {
-            let caller = identify(context, by)?;
+            let caller = identify(context, caller_id)?;
             payload(&authorize(context, &caller, ReadPayload(id.clone()))?)
         })
     };

@@ -6,15 +6,15 @@ use crate::{
     state::MountAttributes,
 };
 
-fn with(at: &str, set: impl FnOnce(&mut MountAttributes)) -> NewMount {
+fn with(at: &str, configure: impl FnOnce(&mut MountAttributes)) -> NewMount {
     let mut new = kv(at);
-    set(&mut new.attributes);
+    configure(&mut new.attributes);
     new
 }
 
-fn change(set: impl FnOnce(&mut AttributesChange)) -> MountChange {
+fn change(configure: impl FnOnce(&mut AttributesChange)) -> MountChange {
     let mut change = MountChange::default();
-    set(&mut change.attributes);
+    configure(&mut change.attributes);
     change
 }
 
@@ -22,20 +22,22 @@ fn change(set: impl FnOnce(&mut AttributesChange)) -> MountChange {
 fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
     let (mut cluster, root) = TestCluster::with_root(1);
     for new in [
-        with("seal_wrap", |set| set.seal_wrap = true),
-        with("local", |set| set.local = true),
-        with("external_entropy_access", |set| {
-            set.external_entropy_access = true
+        with("seal_wrap", |attributes| attributes.seal_wrap = true),
+        with("local", |attributes| attributes.local = true),
+        with("external_entropy_access", |attributes| {
+            attributes.external_entropy_access = true
         }),
-        with("force_no_cache", |set| set.force_no_cache = true),
-        with("listing_visibility", |set| {
-            set.listing_visibility = "unauth".into()
+        with("force_no_cache", |attributes| {
+            attributes.force_no_cache = true
         }),
-        with("passthrough_request_headers", |set| {
-            set.passthrough_request_headers = vec!["A".into()]
+        with("listing_visibility", |attributes| {
+            attributes.listing_visibility = "unauth".into()
         }),
-        with("allowed_response_headers", |set| {
-            set.allowed_response_headers = vec!["A".into()]
+        with("passthrough_request_headers", |attributes| {
+            attributes.passthrough_request_headers = vec!["A".into()]
+        }),
+        with("allowed_response_headers", |attributes| {
+            attributes.allowed_response_headers = vec!["A".into()]
         }),
     ] {
         cluster.store.set_cluster_version(ClusterVersion::V1);
@@ -58,9 +60,9 @@ fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
 fn defaults_work_before_the_cluster_version_is_raised() {
     let (mut cluster, root) = TestCluster::with_root(1);
     cluster.store.set_cluster_version(ClusterVersion::V1);
-    let new = with("a", |set| {
-        set.listing_visibility = "hidden".into();
-        set.generic_alias = true;
+    let new = with("a", |attributes| {
+        attributes.listing_visibility = "hidden".into();
+        attributes.generic_alias = true;
     });
     let mounted = cluster.mount(&root, new).unwrap();
     assert_eq!(mounted.mount.attributes, MountAttributes::default());
@@ -79,14 +81,14 @@ fn defaults_work_before_the_cluster_version_is_raised() {
 fn invalid_attributes_are_rejected_by_name() {
     let (mut cluster, root) = TestCluster::with_root(1);
     for new in [
-        with("listing_visibility", |set| {
-            set.listing_visibility = "public".into()
+        with("listing_visibility", |attributes| {
+            attributes.listing_visibility = "public".into()
         }),
-        with("passthrough_request_headers", |set| {
-            set.passthrough_request_headers = vec![String::new(); 257]
+        with("passthrough_request_headers", |attributes| {
+            attributes.passthrough_request_headers = vec![String::new(); 257]
         }),
-        with("allowed_response_headers", |set| {
-            set.allowed_response_headers = vec!["A\r\nB".into()]
+        with("allowed_response_headers", |attributes| {
+            attributes.allowed_response_headers = vec!["A\r\nB".into()]
         }),
     ] {
         let error = cluster.mount(&root, new.clone()).unwrap_err().to_string();

@@ -257,11 +257,11 @@ fn capabilities_are_sorted() {
         "path \"s/*\" { capabilities = [\"update\", \"sudo\", \"scan\", \"read\", \"patch\", \"list\", \"delete\", \"create\"] }",
         "path \"d/\" { capabilities = [\"list\"] }",
     ]);
-    let all = [
+    let expected = [
         "create", "delete", "list", "patch", "read", "scan", "sudo", "update",
     ];
-    assert_eq!(acl.capabilities("s/x"), all);
-    assert_eq!(acl.capabilities("/s/x"), all);
+    assert_eq!(acl.capabilities("s/x"), expected);
+    assert_eq!(acl.capabilities("/s/x"), expected);
     assert_eq!(acl.capabilities("d/"), ["list"]);
     for path in ["d", "x", "", "/", "s//x", "s/../x", "s/./x"] {
         assert_eq!(acl.capabilities(path), ["deny"], "{path}");

@@ -102,11 +102,11 @@ fn policies_are_stored_verbatim_and_listed_in_pages() {
     for n in 0..7 {
         put_policy(&mut cluster, &root, &format!("p{n}"), TEXT).unwrap();
     }
-    let all = list_names(&cluster, &root, 3);
+    let listed = list_names(&cluster, &root, 3);
     let expected = [
         "default", "one", "p0", "p1", "p2", "p3", "p4", "p5", "p6", "root",
     ];
-    assert_eq!(all, expected);
+    assert_eq!(listed, expected);
     assert_eq!(list_names(&cluster, &root, 500), expected);
     delete_policy(&mut cluster, &root, "p3").unwrap();
     delete_policy(&mut cluster, &root, "p3").unwrap();

@@ -18,8 +18,9 @@ fn is_allowed(acl: &Acl, parameters: &[(&'static str, Value<'static>)]) -> bool 
     acl.decide("x", Update, Some(&parameters)).allowed()
 }
 
-fn texts(all: &[(&'static str, &'static str)]) -> Vec<(&'static str, Value<'static>)> {
-    all.iter()
+fn texts(pairs: &[(&'static str, &'static str)]) -> Vec<(&'static str, Value<'static>)> {
+    pairs
+        .iter()
         .map(|(name, value)| (*name, Value::from(*value)))
         .collect()
 }
@@ -106,7 +107,7 @@ fn values_have_types() {
     let acl = acl(&[&rule(
         "allowed_parameters = { k = [1, 2.5, true, [\"a\", 3]] }",
     )]);
-    let list = |all: &[Value<'static>]| Value::List(all.to_vec());
+    let list = |items: &[Value<'static>]| Value::List(items.to_vec());
     for value in [
         number(1),
         Value::Number(Number::float(1.0).unwrap()),
@@ -274,9 +275,9 @@ fn denied_matches_any_spelling_and_allowed_only_listed_ones() {
     // sent nothing.
     let unreadable = Parameters::default().with_raw(None);
     assert!(!passes("allowed_parameters = { ttl = [] }", &unreadable) && passes("", &unreadable));
-    let mut own = Parameters::default();
-    own.push_normalized("token", "own".into(), Normalization::Text);
-    let implied = own.clone().with_raw(Some(Parameters::default()));
+    let mut parsed = Parameters::default();
+    parsed.push_normalized("token", "own".into(), Normalization::Text);
+    let implied = parsed.clone().with_raw(Some(Parameters::default()));
     let denied = "denied_parameters = { token = [] }";
-    assert!(passes(denied, &implied) && !passes(denied, &own));
+    assert!(passes(denied, &implied) && !passes(denied, &parsed));
 }

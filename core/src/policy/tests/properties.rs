@@ -67,7 +67,7 @@ fn mask() -> impl Strategy<Value = String> {
 fn models() -> impl Strategy<Value = Vec<Model>> {
     let capabilities = prop_oneof![
         9 => proptest::sample::subsequence(Capability::ALL.to_vec(), 0..=9)
-            .prop_map(|all| all.into_iter().filter(|one| *one != Capability::Deny).collect()),
+            .prop_map(|chosen| chosen.into_iter().filter(|one| *one != Capability::Deny).collect()),
         1 => Just(vec![Capability::Deny, Capability::Read]),
     ];
     let rule = (prop_oneof![pattern(), mask()], capabilities);
@@ -96,7 +96,11 @@ fn index_agrees_with_the_reference() {
             let (one, list) = (granted(&models, path, false), granted(&models, path, true));
             for operation in Operation::ALL {
                 let granted = if operation.is_list() { &list } else { &one };
-                let has = |one| granted.as_ref().is_some_and(|all| all.contains(&one));
+                let has = |one| {
+                    granted
+                        .as_ref()
+                        .is_some_and(|capabilities| capabilities.contains(&one))
+                };
                 let decision = acl.decide(path, operation, None);
                 prop_assert_eq!(
                     decision.allowed(),
@@ -158,10 +162,10 @@ proptest! {
         let texts: Vec<_> = models.iter().map(to_hcl).collect();
         let some = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         let root = Acl::compile(&[&Policy::root()], None, UnixMillis::new(0));
-        let all = acl(&["path \"*\" { capabilities = [\"read\", \"list\", \"sudo\"] }"]);
+        let wildcard = acl(&["path \"*\" { capabilities = [\"read\", \"list\", \"sudo\"] }"]);
         for spelling in spellings(&path).iter().filter(|spelling| **spelling != path) {
             for operation in Operation::ALL {
-                for acl in [&some, &root, &all] {
+                for acl in [&some, &root, &wildcard] {
                     let decision = acl.decide(spelling, operation, None);
                     prop_assert!(!decision.allowed() && !decision.sudo(), "{:?}", spelling);
                     prop_assert_eq!(decision.deny_reason(), Some(DenyReason::Path));

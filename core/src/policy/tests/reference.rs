@@ -104,12 +104,12 @@ pub(super) fn granted(models: &[Model], path: &str, list: bool) -> Option<Vec<Ca
             .filter(|pattern| matches(&parts(pattern), &path))
             .max_by(|a, b| precedence(a, b))
     })?;
-    let all: Vec<Capability> = rules()
+    let granted: Vec<Capability> = rules()
         .filter(|(pattern, _)| *pattern == winner)
         .flat_map(|(_, capabilities)| capabilities.clone())
         .collect();
-    Some(match all.contains(&Capability::Deny) {
+    Some(match granted.contains(&Capability::Deny) {
         true => vec![Capability::Deny],
-        false => all,
+        false => granted,
     })
 }

@@ -53,7 +53,7 @@ enum Step {
     Revoke(usize),
     RevokePrefix {
         path: usize,
-        by: Option<usize>,
+        actor: Option<usize>,
     },
     Wait(u64),
     Expire(usize),
@@ -76,7 +76,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (index(), 1u64..200).prop_map(|(lease, minutes)| Step::Renew { lease, minutes }),
         2 => index().prop_map(Step::Revoke),
         2 => (0..PATHS.len(), prop::option::of(index()))
-            .prop_map(|(path, by)| Step::RevokePrefix { path, by }),
+            .prop_map(|(path, actor)| Step::RevokePrefix { path, actor }),
         2 => (1u64..40).prop_map(Step::Wait),
         2 => (1usize..10).prop_map(Step::Expire),
         2 => (1usize..5).prop_map(Step::CleanUp),
@@ -107,7 +107,7 @@ impl Simulation {
 
     fn set(&mut self, quota: usize, max: u64) {
         let root = self.root.clone();
-        let set = self.cluster.commit(|context, random| {
+        let written = self.cluster.commit(|context, random| {
             let action = WriteLeaseCount {
                 name: Self::name(quota),
                 path: QUOTAS[quota].to_owned(),
@@ -116,7 +116,7 @@ impl Simulation {
             let caller = identify(context, &root)?;
             write_lease_count(&authorize(context, &caller, action)?, random)
         });
-        set.unwrap();
+        written.unwrap();
     }
 
     fn read(&self, quota: usize) -> Option<LeaseCount> {
@@ -261,11 +261,14 @@ impl Simulation {
                     lease::revoke(&authorize(context, &caller, action)?, random)
                 });
             }
-            Step::RevokePrefix { path: prefix, by } => {
-                let by = by.map_or(0, |by| by % self.tokens.len());
-                let by = self.tokens[by].clone();
+            Step::RevokePrefix {
+                path: prefix,
+                actor,
+            } => {
+                let actor = actor.map_or(0, |actor| actor % self.tokens.len());
+                let actor = self.tokens[actor].clone();
                 let _ = self.cluster.commit(|context, random| {
-                    let caller = identify(context, &by)?;
+                    let caller = identify(context, &actor)?;
                     let action = RevokePrefix::Allowed(path(PATHS[prefix]));
                     lease::revoke_prefix(&authorize(context, &caller, action)?, random)
                 });

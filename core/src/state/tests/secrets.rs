@@ -92,14 +92,14 @@ fn secret_name() -> SecretNameRecord {
     SecretNameRecord {
         name: "n".into(),
         secret: true,
-        folder: true,
+        is_directory: true,
     }
 }
 
 fn name_key() -> SecretNameKey {
     SecretNameKey {
         mount: id(1),
-        folder: name(2),
+        directory: name(2),
         name: name(3),
     }
 }

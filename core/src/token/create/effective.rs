@@ -96,14 +96,14 @@ pub(super) fn check_batch(
     let period = request.period.requested().is_some() || role_time(|role| role.period);
     let max =
         request.explicit_max_ttl.requested().is_some() || role_time(|role| role.explicit_max_ttl);
-    for (field, set) in [
+    for (field, is_set) in [
         ("id", request.id.is_some()),
         ("num_uses", uses.is_some()),
         ("period", period),
         ("explicit_max_ttl", max),
         ("policies", policies.is_root()),
     ] {
-        if set {
+        if is_set {
             let problem = match field {
                 "policies" => "batch tokens cannot be root tokens",
                 _ => "cannot be set for batch tokens",

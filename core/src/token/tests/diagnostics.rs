@@ -7,11 +7,16 @@ use crate::{
 };
 
 /// Returns the denial for the caller's attempt to renew a token by accessor.
-fn denied(cluster: &TestCluster, caller: &TokenId, by: TtlRequest) -> Denial {
+fn denied(cluster: &TestCluster, caller: &TokenId, increment: TtlRequest) -> Denial {
     let rejected = cluster.read(|context| {
         let caller = identify(context, caller)?;
         let accessor = Accessor::parse(&"x".repeat(24)).unwrap();
-        authorize(context, &caller, Renew(TokenTarget::Accessor(accessor), by)).map(drop)
+        authorize(
+            context,
+            &caller,
+            Renew(TokenTarget::Accessor(accessor), increment),
+        )
+        .map(drop)
     });
     let error = rejected.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
@@ -136,11 +141,16 @@ fn revoking_the_last_root_token_warns() {
 }
 
 /// Lists a tree page by page, round-tripping the cursor through its encoding.
-fn walk(cluster: &TestCluster, by: &TokenId, top: &Accessor, limit: usize) -> Vec<TokenInfo> {
+fn walk(
+    cluster: &TestCluster,
+    caller_id: &TokenId,
+    top: &Accessor,
+    limit: usize,
+) -> Vec<TokenInfo> {
     let (mut tokens, mut after) = (Vec::new(), None);
     loop {
         let page = cluster.read(|context| {
-            let caller = identify(context, by)?;
+            let caller = identify(context, caller_id)?;
             let permit = authorize(context, &caller, ListTokens)?;
             let after = after
                 .as_ref()

@@ -77,13 +77,13 @@ impl TestCluster {
         self.remote = Some(address.parse().unwrap());
     }
 
-    fn grant_to(&mut self, caller: &TokenId, by: &str) -> crate::lease::GrantedLease {
+    fn grant_to(&mut self, caller: &TokenId, requested_ttl: &str) -> crate::lease::GrantedLease {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             let action = GrantLease(Path::parse("db/a").unwrap());
             let request = GrantRequest {
                 payload: Secret::new(vec![1]),
-                ttl: ttl_request(by),
+                ttl: ttl_request(requested_ttl),
                 renewable: true,
             };
             crate::lease::grant(&authorize(context, &caller, action)?, request, random)
@@ -108,7 +108,7 @@ impl TestCluster {
     }
 
     fn leases_under(&self, caller: &TokenId, prefix: &str, limit: usize) -> Vec<LeaseInfo> {
-        let (mut all, mut after) = (Vec::new(), None);
+        let (mut leases, mut after) = (Vec::new(), None);
         loop {
             let page = self
                 .read(|context| {
@@ -124,10 +124,10 @@ impl TestCluster {
                 })
                 .unwrap();
             assert!(page.leases.len() <= limit);
-            all.extend(page.leases);
+            leases.extend(page.leases);
             after = page.next;
             if after.is_none() {
-                return all;
+                return leases;
             }
         }
     }
@@ -697,10 +697,10 @@ fn leases_are_counted_by_role() {
             .map(|(role, group)| (role, group.count))
             .collect::<Vec<_>>()
     };
-    let of = |none, ci| vec![(String::new(), none), ("ci".to_owned(), ci)];
-    assert_eq!(counted("db"), of(4, 3));
+    let expected_counts = |none, ci| vec![(String::new(), none), ("ci".to_owned(), ci)];
+    assert_eq!(counted("db"), expected_counts(4, 3));
     // Root and `other` have no role. Only the role's service token is stored.
-    assert_eq!(counted("auth"), of(2, 1));
+    assert_eq!(counted("auth"), expected_counts(2, 1));
 }
 
 /// Row `role is live`.
@@ -960,8 +960,11 @@ fn tokens_in_a_tree_share_one_top_ancestor() {
     }
     let root_child = cluster.create(&second, batch()).unwrap().id;
     let orphan = cluster.create_at(&root, CreatePath::Orphan, batch());
-    for alone in [root, second, root_child, orphan.unwrap().id] {
-        assert_eq!(found(&cluster, &alone), cluster.barrier.token_hash(&alone));
+    for parentless in [root, second, root_child, orphan.unwrap().id] {
+        assert_eq!(
+            found(&cluster, &parentless),
+            cluster.barrier.token_hash(&parentless)
+        );
     }
 }
 
@@ -1034,8 +1037,8 @@ fn a_token_has_a_lease_under_its_path() {
                 .iter()
                 .all(|accessor| !id.contains(accessor.as_str()))
         );
-        let shown = cluster.lookup_lease_as(&root, &lease.id).unwrap();
-        assert_eq!((shown.ttl, shown.owner_accessor), (Some(ttl("768h")), None));
+        let info = cluster.lookup_lease_as(&root, &lease.id).unwrap();
+        assert_eq!((info.ttl, info.owner_accessor), (Some(ttl("768h")), None));
         let renewed = cluster.renew_lease_as(&root, &lease.id);
         assert_eq!(renewed.unwrap_err().reason(), "LEASE_OF_TOKEN");
     }
@@ -1045,20 +1048,20 @@ fn a_token_has_a_lease_under_its_path() {
         .map(|lease| cluster.lookup_lease_as(&one, &lease.id))
         .collect();
     assert_eq!(seen.iter().filter(|seen| seen.is_ok()).count(), 1);
-    let own = seen.into_iter().flatten().next().unwrap();
+    let owned = seen.into_iter().flatten().next().unwrap();
     assert_eq!(
-        own.owner_accessor,
+        owned.owner_accessor,
         cluster.lookup(&one, TokenTarget::Caller).unwrap().accessor
     );
     cluster
         .commit(|context, random| {
             let caller = identify(context, &root)?;
-            let action = RevokeLease(own.id.clone());
+            let action = RevokeLease(owned.id.clone());
             crate::lease::revoke(&authorize(context, &caller, action)?, random)
         })
         .unwrap();
     assert!(!cluster.is_valid(&one) && cluster.is_valid(&two));
-    assert!(cluster.lookup_lease_as(&root, &own.id).is_err());
+    assert!(cluster.lookup_lease_as(&root, &owned.id).is_err());
 }
 
 /// The rows of section 3, on the mount's TTL limits.
@@ -1136,8 +1139,8 @@ fn listing_filters_are_exact() {
             .clone();
         cluster.create_at(&root, path, request).unwrap();
     }
-    let all = cluster.list_all(&root, 500);
-    assert_eq!(all.len(), 25);
+    let tokens = cluster.list_all(&root, 500);
+    assert_eq!(tokens.len(), 25);
     let mid = cluster.now.saturating_add(ttl("612"));
     let filters = [
         TokenFilter {
@@ -1171,7 +1174,7 @@ fn listing_filters_are_exact() {
         },
     ];
     for filter in filters {
-        let expected = all.iter().filter(|token| {
+        let expected = tokens.iter().filter(|token| {
             (filter.role.is_none() || token.role == filter.role)
                 && filter
                     .policy

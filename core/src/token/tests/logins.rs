@@ -224,9 +224,9 @@ fn tokens_of_a_disabled_or_deleted_entity_are_rejected() {
     let batch_token = cluster.log_in(&mount, "ann", batch).unwrap().id;
     let token = token.id;
     let child = cluster.child(&token, "default");
-    let all = [&token, &batch_token, &child];
-    let alive = |cluster: &TestCluster| all.map(|token| cluster.is_valid(token));
-    let callers = all.map(|token| cluster.read(|context| identify(context, token)).unwrap());
+    let tokens = [&token, &batch_token, &child];
+    let alive = |cluster: &TestCluster| tokens.map(|token| cluster.is_valid(token));
+    let callers = tokens.map(|token| cluster.read(|context| identify(context, token)).unwrap());
 
     cluster.change_entity(entity, disabled(true));
     assert_eq!(alive(&cluster), [false; 3]);
@@ -284,12 +284,12 @@ fn request_conflicts_with_disabling_or_deleting_its_entity() {
 #[test]
 fn policy_templates_are_rendered_per_entity() {
     let (mut cluster, root, mount) = TestCluster::with_auth_method(56);
-    let own = r#"
+    let own_policy = r#"
         path "home/{{identity.entity.name}}" { capabilities = ["read"] }
         path "mail/{{identity.entity.aliases.auth_userpass_1.name}}" { capabilities = ["read"] }
         path "shared" { capabilities = ["read"] }
     "#;
-    cluster.write_policy("own", own);
+    cluster.write_policy("own", own_policy);
     let [ann, bob] = ["ann", "bob"].map(|user| {
         let created = cluster
             .log_in(&mount, user, params_with_policies(&["own"]))
@@ -355,11 +355,11 @@ fn entity_policies_are_evaluated_on_each_use() {
     let can =
         |cluster: &TestCluster| [&token.id, &child].map(|token| cluster.can_read(token, "more"));
     assert_eq!(can(&cluster), [false; 2]);
-    let set = |names: &[&str]| EntityChange {
+    let with_policies = |names: &[&str]| EntityChange {
         policies: Some(policies(names)),
         ..EntityChange::default()
     };
-    cluster.change_entity(entity, set(&["more"]));
+    cluster.change_entity(entity, with_policies(&["more"]));
     assert_eq!(can(&cluster), [true; 2]);
     for (caller, target) in [
         (&token.id, TokenTarget::Caller),
@@ -376,7 +376,7 @@ fn entity_policies_are_evaluated_on_each_use() {
     };
     let rejected = cluster.create(&token.id, request);
     assert_eq!(reason(rejected), "POLICIES_NOT_SUBSET");
-    cluster.change_entity(entity, set(&[]));
+    cluster.change_entity(entity, with_policies(&[]));
     assert_eq!(can(&cluster), [false; 2]);
 }
 
@@ -388,21 +388,22 @@ fn renewal_uses_the_auth_methods_current_settings() {
         .unwrap()
         .id;
     let id = mount.id;
-    let renewed = |cluster: &mut TestCluster, current_params: Option<TokenParams>, by: &str| {
-        let renewed = cluster.commit(|context, random| {
-            let caller = identify(context, &token)?;
-            let permit = authorize(
-                context,
-                &caller,
-                Renew(TokenTarget::Caller, ttl_request(by)),
-            )?;
-            let login = login_to_renew(&permit)?.unwrap();
-            assert_eq!((login.mount, login.alias.as_str()), (id, "ann"));
-            assert_eq!(login.renewal.expose().as_slice(), [7]);
-            renew(&permit, current_params, random)
-        });
-        renewed.map(|renewed| renewed.info.ttl.unwrap())
-    };
+    let renewed =
+        |cluster: &mut TestCluster, current_params: Option<TokenParams>, increment: &str| {
+            let renewed = cluster.commit(|context, random| {
+                let caller = identify(context, &token)?;
+                let permit = authorize(
+                    context,
+                    &caller,
+                    Renew(TokenTarget::Caller, ttl_request(increment)),
+                )?;
+                let login = login_to_renew(&permit)?.unwrap();
+                assert_eq!((login.mount, login.alias.as_str()), (id, "ann"));
+                assert_eq!(login.renewal.expose().as_slice(), [7]);
+                renew(&permit, current_params, random)
+            });
+            renewed.map(|renewed| renewed.info.ttl.unwrap())
+        };
     let rejected = "NOT_RENEWABLE";
     assert_eq!(reason(renewed(&mut cluster, None, "1h")), rejected);
     let changed = Some(params_with_policies(&["p", "q"]));

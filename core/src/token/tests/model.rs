@@ -257,8 +257,8 @@ impl Model {
                 // Only unrevoked service tokens become orphans. Batch tokens terminate with their
                 // parent.
                 for child in 0..self.nodes.len() {
-                    let ours = self.nodes[child].parent == Some(node);
-                    if ours && !self.nodes[child].revoked && !self.nodes[child].batch {
+                    let is_child = self.nodes[child].parent == Some(node);
+                    if is_child && !self.nodes[child].revoked && !self.nodes[child].batch {
                         self.nodes[child].parent = None;
                     }
                 }
@@ -270,8 +270,8 @@ impl Model {
                 let Some(node) = self.pick(node).filter(|&n| !self.nodes[n].replaced) else {
                     return;
                 };
-                let by = TtlRequest::from(minutes(count));
-                let renewed = self.cluster.renew(&self.root, self.target(node), by);
+                let increment = TtlRequest::from(minutes(count));
+                let renewed = self.cluster.renew(&self.root, self.target(node), increment);
                 let expected = match (self.is_valid(node), self.nodes[node].expires) {
                     (false, _) => "TOKEN_NOT_FOUND",
                     (true, _) if self.nodes[node].batch => "BATCH_TOKEN",
@@ -283,10 +283,10 @@ impl Model {
                 };
                 if let Ok(renewed) = &renewed {
                     let period = self.role.as_ref().and_then(|role| role.period);
-                    let by = period
+                    let granted_minutes = period
                         .filter(|_| self.nodes[node].has_role)
                         .unwrap_or(count);
-                    let end = self.cluster.now.saturating_add(minutes(by));
+                    let end = self.cluster.now.saturating_add(minutes(granted_minutes));
                     assert_eq!(renewed.info.expiry.at(), Some(end));
                     self.nodes[node].expires = Some(end);
                 }

@@ -54,7 +54,7 @@ fn is_protected(action: Administer) -> bool {
 
 fn administration() -> Vec<(&'static str, &'static str, Administer)> {
     use Administer::*;
-    let mut all = vec![
+    let mut cases = vec![
         ("sys/seal", "update", Seal),
         ("sys/step-down", "update", StepDown),
         ("sys/storage/raft/configuration", "read", ShowMembers),
@@ -84,11 +84,11 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
         ("sys/rotate/config", "read", ShowRotationConfig),
     ];
     for (step, capability, [root, recovery, generate]) in steps() {
-        all.push((root, capability, Rekey(ShareKind::Root, step)));
-        all.push((recovery, capability, Rekey(ShareKind::Recovery, step)));
-        all.push((generate, capability, GenerateRoot(step)));
+        cases.push((root, capability, Rekey(ShareKind::Root, step)));
+        cases.push((recovery, capability, Rekey(ShareKind::Recovery, step)));
+        cases.push((generate, capability, GenerateRoot(step)));
     }
-    all
+    cases
 }
 
 /// Returns each quorum step with its capability and its paths for root rekey, recovery rekey and
@@ -130,7 +130,7 @@ fn path(text: &str) -> Path {
 
 fn protected() -> Vec<Case> {
     let tune = "sys/auth/token/tune";
-    let mut all = vec![
+    let mut cases = vec![
         case("auth/token/revoke-orphan", "update", || {
             RevokeOrphan(TokenTarget::Caller)
         }),
@@ -161,15 +161,15 @@ fn protected() -> Vec<Case> {
     ];
     for (path, capability, action) in administration() {
         if is_protected(action) {
-            all.push(admin_case(path, capability, action));
+            cases.push(admin_case(path, capability, action));
         }
     }
-    all
+    cases
 }
 
 /// Returns actions that need no `sudo`, as a control for the protected ones.
 fn unprotected() -> Vec<Case> {
-    let mut all = vec![
+    let mut cases = vec![
         case("sys/leases", "read", || ListLeases::Irrevocable),
         case("sys/mounts", "read", || ManageMounts::List),
         case("sys/mounts/a", "update", || ManageMounts::Mount(path("a"))),
@@ -180,10 +180,10 @@ fn unprotected() -> Vec<Case> {
     ];
     for (path, capability, action) in administration() {
         if !is_protected(action) {
-            all.push(admin_case(path, capability, action));
+            cases.push(admin_case(path, capability, action));
         }
     }
-    all
+    cases
 }
 
 #[test]

@@ -331,8 +331,8 @@ fn non_renewable_token_expires_on_time() {
         (&root, TokenTarget::Id(created.id.clone())),
         (&root, TokenTarget::Accessor(accessor)),
     ] {
-        for by in [TtlRequest::Default, ttl_request("2h")] {
-            let renewed = cluster.renew(caller, target.clone(), by);
+        for increment in [TtlRequest::Default, ttl_request("2h")] {
+            let renewed = cluster.renew(caller, target.clone(), increment);
             assert_eq!(reason(renewed), "NOT_RENEWABLE");
         }
     }
@@ -600,15 +600,15 @@ fn large_tree(tokens: usize) {
     let (mut cluster, root) = TestCluster::with_root(16);
     let sibling = cluster.child(&root, "a");
     let mut path = vec![cluster.create(&root, with_policies(&["root"])).unwrap().id];
-    let (mut all, mut orphans) = (path.clone(), Vec::new());
-    while all.len() < tokens {
+    let (mut descendants, mut orphans) = (path.clone(), Vec::new());
+    while descendants.len() < tokens {
         // Descend to depth 50, then go back up a random distance and descend again.
         if path.len() == 50 {
             let [up] = crate::random::array(&mut cluster.random);
             path.truncate(1 + usize::from(up) % 49);
         }
         let parent = path[path.len() - 1].clone();
-        let no_parent = (all.len() + orphans.len()).is_multiple_of(97);
+        let no_parent = (descendants.len() + orphans.len()).is_multiple_of(97);
         let request = CreateRequest {
             no_parent,
             ..with_policies(&["root"])
@@ -618,15 +618,15 @@ fn large_tree(tokens: usize) {
             orphans.push(id);
         } else {
             path.push(id.clone());
-            all.push(id);
+            descendants.push(id);
         }
     }
     let before = cluster.store.revision();
     cluster
-        .revoke(&root, TokenTarget::Id(all[0].clone()))
+        .revoke(&root, TokenTarget::Id(descendants[0].clone()))
         .unwrap();
     assert_eq!(cluster.store.revision(), before + 1);
-    assert!(all.iter().all(|id| !cluster.is_valid(id)));
+    assert!(descendants.iter().all(|id| !cluster.is_valid(id)));
     cluster.run_all_cleanup();
     assert!(cluster.is_valid(&sibling) && orphans.iter().all(|id| cluster.is_valid(id)));
     let left = 2 + orphans.len();
@@ -711,8 +711,8 @@ fn listings_page_in_storage_order() {
     for _ in 0..25 {
         cluster.child(&root, "a");
     }
-    let all = cluster.list_all(&root, 100);
-    assert_eq!(all.len(), 26);
+    let listed = cluster.list_all(&root, 100);
+    assert_eq!(listed.len(), 26);
     for limit in [1, 7, 26] {
         let paged = cluster.list_all(&root, limit);
         let accessors = |list: &[TokenInfo]| -> Vec<_> {
@@ -720,9 +720,9 @@ fn listings_page_in_storage_order() {
                 .map(|info| info.accessor.as_ref().unwrap().as_str().to_owned())
                 .collect()
         };
-        assert_eq!(accessors(&paged), accessors(&all));
+        assert_eq!(accessors(&paged), accessors(&listed));
     }
-    assert!(all.iter().all(|info| info.id.is_none()));
+    assert!(listed.iter().all(|info| info.id.is_none()));
 }
 
 /// Wrapping requirements and parameter constraints apply to every action.

@@ -129,8 +129,8 @@ impl UnaryService<Bytes> for UnaryHandler {
                         let audit = &services.pipeline.audit;
                         IncomingRequest::begin(request.extensions(), audit, audit_path).await;
                     }
-                    let answer = serve(&services.pipeline.instance, request.into_inner(), remote);
-                    let mut response = tonic::Response::new(answer.await?.into_bytes());
+                    let reply = serve(&services.pipeline.instance, request.into_inner(), remote);
+                    let mut response = tonic::Response::new(reply.await?.into_bytes());
                     response.disable_compression();
                     return Ok(response);
                 }
@@ -149,15 +149,15 @@ impl UnaryService<Bytes> for UnaryHandler {
                 .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
             let is_list = call.kind().is_list;
             let request = tonic::Request::from_parts(metadata, extensions, call);
-            let mut answer = services
+            let mut reply = services
                 .pipeline
                 .call(request, CallOptions::default())
                 .await?;
             // The compressed length would leak information about secrets in the response.
             if !is_list {
-                answer.disable_compression();
+                reply.disable_compression();
             }
-            Ok(attach_wrap_info(answer).map(CallResponse::into_bytes))
+            Ok(attach_wrap_info(reply).map(CallResponse::into_bytes))
         })
     }
 }

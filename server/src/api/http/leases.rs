@@ -17,7 +17,7 @@ use super::{
 use crate::{error::Error, operations::direct_child};
 
 const FORCE: &str = "/v1/sys/leases/revoke-force/{prefix...}";
-const ALL: &str = "/v1/sys/leases";
+const LEASES_PATH: &str = "/v1/sys/leases";
 
 impl HttpCall for v1::GrantLeaseRequest {
     /// Vault has no such route: it lets a client lease a resource of its own.
@@ -177,19 +177,23 @@ impl HttpCall for v1::ListLeasesRequest {
     const ROUTES: &'static [Route] = &[
         list("/v1/sys/leases/lookup"),
         list("/v1/sys/leases/lookup/{prefix...}"),
-        read(ALL),
+        read(LEASES_PATH),
     ];
     const UNSUPPORTED: &'static [Unsupported] = unsupported::LIST_LEASES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        if input.pattern != ALL {
+        if input.pattern != LEASES_PATH {
             input.window = input.query.window()?;
         }
         let irrevocable = match (input.pattern, input.query.get("type")) {
-            (ALL, Some("irrevocable")) => true,
+            (LEASES_PATH, Some("irrevocable")) => true,
             // As in Vault and OpenBao, this route lists only irrevocable leases.
-            (ALL, None | Some("")) => return Err(Error::new(Code::NotFound, "NO_ROUTE", "")),
-            (ALL, Some(_)) => return Err(Error::invalid_argument("type: must be irrevocable")),
+            (LEASES_PATH, None | Some("")) => {
+                return Err(Error::new(Code::NotFound, "NO_ROUTE", ""));
+            }
+            (LEASES_PATH, Some(_)) => {
+                return Err(Error::invalid_argument("type: must be irrevocable"));
+            }
             _ => false,
         };
         Ok(Self {
@@ -202,7 +206,7 @@ impl HttpCall for v1::ListLeasesRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        if input.pattern == ALL {
+        if input.pattern == LEASES_PATH {
             let ids = response
                 .leases
                 .iter()
@@ -227,7 +231,7 @@ impl HttpCall for v1::CountLeasesRequest {
             Some("irrevocable") => true,
             Some(_) => return Err(Error::invalid_argument("type: must be irrevocable")),
         };
-        let by = match input.query.get("by") {
+        let group_by = match input.query.get("by") {
             None | Some("") => v1::CountLeasesBy::Unspecified,
             Some("token") => v1::CountLeasesBy::Token,
             Some("path") => v1::CountLeasesBy::Path,
@@ -237,7 +241,7 @@ impl HttpCall for v1::CountLeasesRequest {
         Ok(Self {
             prefix: input.query.get("prefix").unwrap_or_default().to_owned(),
             page_token: String::new(),
-            by: by.into(),
+            by: group_by.into(),
             irrevocable,
         })
     }

@@ -345,8 +345,10 @@ fn lockout_json(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
         ("user_lockout_threshold", lockout.lockout_threshold().into()),
         ("user_lockout_disable", lockout.lockout_disable().into()),
     ];
-    let all = times.into_iter().chain(others);
-    all.map(|(name, value)| (name.to_owned(), value)).collect()
+    let fields = times.into_iter().chain(others);
+    fields
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
 }
 
 /// Formats a mount's tuning, with the effective TTLs.

@@ -370,13 +370,13 @@ impl Reply {
         let mut response = Response::new(body);
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
-        let set = HeaderValue::from_static;
-        headers.insert(header::CACHE_CONTROL, set("no-store"));
+        let static_value = HeaderValue::from_static;
+        headers.insert(header::CACHE_CONTROL, static_value("no-store"));
         for (name, value) in self.headers {
             headers.insert(name, value);
         }
         if !kind.is_empty() {
-            headers.insert(header::CONTENT_TYPE, set(kind));
+            headers.insert(header::CONTENT_TYPE, static_value(kind));
         }
         if let Some(location) = self.location {
             headers.insert(header::LOCATION, location);

@@ -76,7 +76,7 @@ fn token_create_accepts_vault_fields() {
             ..Default::default()
         }
     );
-    let all = create(
+    let all_fields = create(
         r#"{"id":"custom","policies":["a"],"meta":{"k":1},"display_name":"d","num_uses":"3",
             "no_parent":true,"no_default_policy":"true","renewable":false,"ttl":"1h",
             "explicit_max_ttl":7200,"period":"2h","type":"batch"}"#,
@@ -97,7 +97,7 @@ fn token_create_accepts_vault_fields() {
         r#type: v1::TokenType::Batch.into(),
         ..Default::default()
     };
-    assert_eq!(all.ok().unwrap(), expected);
+    assert_eq!(all_fields.ok().unwrap(), expected);
     let parse_ok = |body| create(body).ok().unwrap();
     assert_eq!(parse_ok(r#"{"policies":"a,b"}"#).policies, ["a,b"]);
     assert_eq!(parse_ok(r#"{"lease":"90"}"#).ttl, duration(90));

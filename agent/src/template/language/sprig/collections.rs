@@ -39,8 +39,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (1, 1),
         "Returns all elements except the last.",
         |_, args| {
-            let all = args.list(0)?;
-            list(all.iter().take(all.len().saturating_sub(1)).cloned())
+            let items = args.list(0)?;
+            list(items.iter().take(items.len().saturating_sub(1)).cloned())
         },
     ),
     function(

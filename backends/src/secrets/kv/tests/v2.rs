@@ -197,7 +197,7 @@ fn paths_of_kv_2() {
 #[test]
 fn max_versions_prunes_old_versions() {
     let mut world = cluster(8);
-    let kept = |world: &mut TestCluster, name: &str| {
+    let retained = |world: &mut TestCluster, name: &str| {
         let metadata = world.read(&format!("kv/metadata/{name}")).unwrap();
         let versions = metadata["versions"].as_object().unwrap().len();
         (versions, metadata["oldest_version"].clone())
@@ -205,14 +205,14 @@ fn max_versions_prunes_old_versions() {
     for number in 0..12 {
         put(&mut world, "ten", json!({"k": number}));
     }
-    assert_eq!(kept(&mut world, "ten"), (10, json!(3)));
+    assert_eq!(retained(&mut world, "ten"), (10, json!(3)));
     world
         .write("kv/metadata/two", json!({"max_versions": 2}))
         .unwrap();
     for number in 1..=3 {
         put(&mut world, "two", json!({"k": number}));
     }
-    assert_eq!(kept(&mut world, "two"), (2, json!(2)));
+    assert_eq!(retained(&mut world, "two"), (2, json!(2)));
     let pruned = world.read_with("kv/data/two", json!({"version": 1}));
     assert_eq!(reason(pruned), "SECRET_NOT_FOUND");
     world
@@ -220,7 +220,7 @@ fn max_versions_prunes_old_versions() {
         .unwrap();
     put(&mut world, "one", json!({}));
     put(&mut world, "one", json!({}));
-    assert_eq!(kept(&mut world, "one"), (1, json!(2)));
+    assert_eq!(retained(&mut world, "one"), (1, json!(2)));
     assert_eq!(world.rows::<KvVersions>().len(), 13);
     let most = json!({"max_versions": 1001});
     assert_eq!(reason(world.write("kv/config", most)), "INVALID_ARGUMENT");
@@ -301,7 +301,7 @@ fn empty_cas_means_version_zero() {
 #[test]
 fn greater_max_versions_applies() {
     let mut world = cluster(14);
-    for (mount, own, kept) in [
+    for (mount, secret_max, retained) in [
         (0, 0, 10),
         (0, 1, 1),
         (0, 12, 12),
@@ -314,14 +314,14 @@ fn greater_max_versions_applies() {
     ] {
         let config = json!({"max_versions": mount});
         world.write("kv/config", config).unwrap();
-        let own_config = json!({"max_versions": own});
+        let own_config = json!({"max_versions": secret_max});
         world.write("kv/metadata/a", own_config).unwrap();
         for number in 0..13 {
             put(&mut world, "a", json!({"k": number}));
         }
         let metadata = world.read("kv/metadata/a").unwrap();
         let versions = metadata["versions"].as_object().unwrap().len();
-        assert_eq!(versions, kept, "{mount} {own}");
+        assert_eq!(versions, retained, "{mount} {secret_max}");
         world.delete("kv/metadata/a").unwrap();
     }
 }
@@ -368,8 +368,8 @@ fn metadata_cas_checks_metadata_version() {
 #[test]
 fn mount_can_disable_delete_version_after() {
     let mut world = cluster(16);
-    let own = json!({"delete_version_after": "1h"});
-    world.write("kv/metadata/a", own).unwrap();
+    let metadata = json!({"delete_version_after": "1h"});
+    world.write("kv/metadata/a", metadata).unwrap();
     let config = |world: &mut TestCluster, after: Value| {
         let written = json!({"delete_version_after": after});
         world.write("kv/config", written).unwrap();
@@ -383,9 +383,9 @@ fn mount_can_disable_delete_version_after() {
     }
     assert_eq!(config(&mut world, json!("0s")), json!("0s"));
     assert!(has_deletion_time(&mut world));
-    let own = json!({"delete_version_after": "-1s"});
+    let metadata = json!({"delete_version_after": "-1s"});
     assert_eq!(
-        reason(world.write("kv/metadata/a", own)),
+        reason(world.write("kv/metadata/a", metadata)),
         "INVALID_ARGUMENT"
     );
 }

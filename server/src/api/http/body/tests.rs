@@ -63,26 +63,26 @@ fn durations_accept_seconds_or_strings() {
 
 #[test]
 fn field_types_are_coerced() {
-    let mut all = fields(
+    let mut parsed = fields(
         r#"{"n":"7","m":7,"big":12345678901234567890123,"b":"true","c":false,"one":"a,b",
             "many":["a",1],"map":{"a":1,"b":true,"c":"x","d":12345678901234567890123},"bad":[[]]}"#,
     );
-    assert_eq!(all.count("n").ok().flatten(), Some(7));
-    assert_eq!(all.count("m").ok().flatten(), Some(7));
+    assert_eq!(parsed.count("n").ok().flatten(), Some(7));
+    assert_eq!(parsed.count("m").ok().flatten(), Some(7));
     assert_eq!(
-        all.text("big").ok().as_deref(),
+        parsed.text("big").ok().as_deref(),
         Some("12345678901234567890123")
     );
-    assert_eq!(all.flag("b").ok().flatten(), Some(true));
-    assert_eq!(all.flag("c").ok().flatten(), Some(false));
-    assert_eq!(all.texts("one").unwrap_or_default(), ["a,b"]);
-    assert_eq!(all.texts("many").unwrap_or_default(), ["a", "1"]);
-    let map = all.text_map("map").unwrap_or_default();
+    assert_eq!(parsed.flag("b").ok().flatten(), Some(true));
+    assert_eq!(parsed.flag("c").ok().flatten(), Some(false));
+    assert_eq!(parsed.texts("one").unwrap_or_default(), ["a,b"]);
+    assert_eq!(parsed.texts("many").unwrap_or_default(), ["a", "1"]);
+    let map = parsed.text_map("map").unwrap_or_default();
     let (keys, values): (Vec<_>, Vec<_>) = map.into_iter().unzip();
     assert_eq!(keys, ["a", "b", "c", "d"]);
     assert_eq!(values, ["1", "true", "x", "12345678901234567890123"]);
-    assert!(all.texts("bad").is_err());
-    assert!(all.text("absent").is_ok_and(|text| text.is_empty()));
+    assert!(parsed.texts("bad").is_err());
+    assert!(parsed.text("absent").is_ok_and(|text| text.is_empty()));
     for (body, name) in [(r#"{"a":"many"}"#, "a"), (r#"{"a":-1}"#, "a")] {
         assert!(
             fields(body)

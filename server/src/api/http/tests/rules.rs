@@ -125,7 +125,7 @@ fn constraints_apply_to_raw_and_parsed_parameters() {
 
 /// Returns the ways in which a client may write this number of seconds.
 fn spellings(seconds: u32) -> Vec<String> {
-    let mut all = vec![
+    let mut variants = vec![
         seconds.to_string(),
         format!("\"{seconds}\""),
         format!("\"{seconds}s\""),
@@ -140,10 +140,10 @@ fn spellings(seconds: u32) -> Vec<String> {
     ];
     for (unit, size) in [("m", 60), ("h", 3600), ("d", 86_400)] {
         if seconds.is_multiple_of(size) {
-            all.push(format!("\"{}{unit}\"", seconds / size));
+            variants.push(format!("\"{}{unit}\"", seconds / size));
         }
     }
-    all
+    variants
 }
 
 proptest! {
@@ -156,8 +156,8 @@ proptest! {
         sent in any::<prop::sample::Index>(),
         name in prop::sample::select(vec!["ttl", "lease"]),
     ) {
-        let all = spellings(seconds);
-        let (rule, sent) = (rule.get(&all), sent.get(&all));
+        let variants = spellings(seconds);
+        let (rule, sent) = (rule.get(&variants), sent.get(&variants));
         let body = format!(r#"{{"{name}":{sent}}}"#);
         let denied = format!("denied_parameters = {{ ttl = [{rule}] }}");
         prop_assert_eq!(evaluate::<v1::CreateTokenRequest>(&denied, &body), (false, false));
@@ -280,8 +280,8 @@ fn constraints_cover_every_field_of_every_call() {
             [$((<$request as Rpc>::MESSAGE, <$request as Served>::method())),*]
         };
     }
-    let all = tenure_proto::unary_requests!(method_table).into_iter();
-    let unconstrained: Vec<String> = all
+    let methods = tenure_proto::unary_requests!(method_table).into_iter();
+    let unconstrained: Vec<String> = methods
         .filter_map(|(message, method)| unconstrained_fields(&pool, message, method))
         .collect();
     let expected: Vec<&str> = UNCONSTRAINED_FIELDS
