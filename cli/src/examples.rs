@@ -105,7 +105,7 @@ mod tests {
             assert!(!invocations.is_empty(), "no command: {example}");
             for arguments in invocations {
                 if let Err(error) = crate::definition().try_get_matches_from(arguments) {
-                    panic!("{example}\n{error}");
+                    panic!("failed to parse the example {example}\n{error}");
                 }
             }
         }

@@ -195,7 +195,7 @@ impl Clients {
         self.stop.store(true, Ordering::Relaxed);
         let mut merged = Histories::new();
         for thread in self.threads {
-            for (key, history) in thread.join().expect("a client") {
+            for (key, history) in thread.join().expect("a client thread panicked") {
                 merged.entry(key).or_default().extend(history);
             }
         }

@@ -12,12 +12,14 @@ use tenure_tests::{Random, Scenario};
 /// Runs the test function `step` in a child process with the library preloaded.
 fn run_preloaded(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf) {
     let (root, mirror) = (scenario.dir().join("root"), scenario.dir().join("mirror"));
-    let mut command = tenure_tests::command(std::env::current_exe().expect("own path"));
+    let mut command = tenure_tests::command(
+        std::env::current_exe().expect("failed to locate the test executable"),
+    );
     let step = format!("lostwrite::{step}");
     command.args(["--exact", &step, "--nocapture", "--test-threads=1"]);
     command.env("LOSTWRITE_STEP_SEED", scenario.seed.to_string());
     preload(&mut command, &root, &mirror, disk);
-    let output = command.output().expect("run");
+    let output = command.output().expect("failed to run the child process");
     let text = String::from_utf8_lossy(&output.stdout).into_owned()
         + &String::from_utf8_lossy(&output.stderr);
     assert!(

@@ -109,7 +109,8 @@ impl Node {
         }
         let log = format!("{}.{}", self.name, self.start_count);
         self.start_count += 1;
-        self.process = Some(Process::spawn(command, logs, &log).expect("start raft_node"));
+        self.process =
+            Some(Process::spawn(command, logs, &log).expect("failed to start raft_node"));
     }
 
     /// Returns whether the process is running.
@@ -222,7 +223,9 @@ impl Cluster {
     pub fn bootstrap(&mut self) {
         self.spawn(0);
         self.nodes[0].wait_up();
-        self.nodes[0].call("bootstrap").expect("bootstrap");
+        self.nodes[0]
+            .call("bootstrap")
+            .expect("failed to bootstrap the cluster");
         self.wait_active();
     }
 
@@ -282,7 +285,7 @@ impl Cluster {
         self.nodes[index]
             .process
             .as_mut()
-            .expect("the node was started")
+            .expect("the node has no process: it was not started")
     }
 
     /// Simulates power loss: kills all nodes and discards their unsynced data.
@@ -291,7 +294,7 @@ impl Cluster {
         let mut lost = LostData::default();
         for node in &self.nodes {
             let part = lostwrite::cut_power(&node.data, &node.mirror, torn.as_deref_mut());
-            let part = part.expect("power cut");
+            let part = part.expect("failed to simulate the power cut");
             lost.bytes += part.bytes;
             lost.files += part.files;
         }
@@ -306,7 +309,7 @@ impl Cluster {
             let joined = self.join_with(index, &token);
             match &joined {
                 Err(error) if !error.to_string().contains("no member could be reached") => {
-                    panic!("join: {error}")
+                    panic!("the node failed to join the cluster: {error}")
                 }
                 _ => joined.map(|_| ()),
             }

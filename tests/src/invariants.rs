@@ -95,9 +95,9 @@ mod tests {
     use super::*;
 
     fn check_logs(files: &[(&str, &str)]) -> Result<Summary, String> {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir().expect("failed to create a temporary directory");
         for (name, text) in files {
-            fs::write(dir.path().join(name), text).expect("log");
+            fs::write(dir.path().join(name), text).expect("failed to write the log file");
         }
         check(dir.path())
     }

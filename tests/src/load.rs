@@ -77,7 +77,10 @@ impl Load {
 
     /// Time since a write was last acknowledged.
     pub fn time_since_last_ack(&self) -> Duration {
-        self.last_ack.lock().expect("time").elapsed()
+        self.last_ack
+            .lock()
+            .expect("a writer thread panicked")
+            .elapsed()
     }
 
     /// Includes the ledger of an earlier load on the same cluster.
@@ -90,7 +93,7 @@ impl Load {
         self.stop.store(true, Ordering::Relaxed);
         let mut ledger = std::mem::take(&mut self.earlier);
         for thread in self.threads.drain(..) {
-            ledger.merge(thread.join().expect("a writer"));
+            ledger.merge(thread.join().expect("a writer thread panicked"));
         }
         ledger
     }
@@ -129,7 +132,7 @@ impl Writer {
             match &outcome {
                 Ok(_) => {
                     acked.fetch_add(1, Ordering::Relaxed);
-                    *last_ack.lock().expect("time") = Instant::now();
+                    *last_ack.lock().expect("a writer thread panicked") = Instant::now();
                 }
                 Err(error) => self.handle_error(error),
             }

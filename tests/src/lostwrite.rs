@@ -22,15 +22,21 @@ pub struct Disk {
 
 /// Sets `command` up to mirror `root` to `mirror`.
 pub fn preload(command: &mut Command, root: &Path, mirror: &Path, disk: &Disk) {
-    fs::create_dir_all(root).expect("data directory");
-    fs::create_dir_all(mirror).expect("mirror");
+    fs::create_dir_all(root).expect("failed to create the data directory");
+    fs::create_dir_all(mirror).expect("failed to create the mirror directory");
     command
         .env("LD_PRELOAD", library("lostwrite"))
         .env(
             "LOSTWRITE_ROOT",
-            root.canonicalize().expect("data directory"),
+            root.canonicalize()
+                .expect("failed to resolve the data directory"),
         )
-        .env("LOSTWRITE_MIRROR", mirror.canonicalize().expect("mirror"));
+        .env(
+            "LOSTWRITE_MIRROR",
+            mirror
+                .canonicalize()
+                .expect("failed to resolve the mirror directory"),
+        );
     if disk.sync_us > 0 {
         command.env("LOSTWRITE_SYNC_US", disk.sync_us.to_string());
     }

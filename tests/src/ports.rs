@@ -23,9 +23,15 @@ pub fn loopback() -> IpAddr {
 /// Returns a free address that this process has not returned before.
 pub fn free_address() -> SocketAddr {
     for _ in 0..100 {
-        let listener = TcpListener::bind((loopback(), 0)).expect("bind a loopback port");
-        let address = listener.local_addr().expect("local address");
-        if TAKEN.lock().expect("ports").insert(address.port()) {
+        let listener = TcpListener::bind((loopback(), 0)).expect("failed to bind a loopback port");
+        let address = listener
+            .local_addr()
+            .expect("failed to read the listener's address");
+        if TAKEN
+            .lock()
+            .expect("the port list's lock is poisoned")
+            .insert(address.port())
+        {
             return address;
         }
     }

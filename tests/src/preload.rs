@@ -19,12 +19,12 @@ pub fn library(name: &str) -> PathBuf {
 
 fn build(name: &str) -> PathBuf {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("faults/{name}.c"));
-    let text = fs::read(&source).expect("the library's source");
+    let text = fs::read(&source).expect("failed to read the library's source");
     // The file name includes an FNV-1a hash of the source.
     let hash = text.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    let executable = std::env::current_exe().expect("own path");
+    let executable = std::env::current_exe().expect("failed to locate the test executable");
     let library_path = executable.with_file_name(format!("lib{name}-{hash:016x}.so"));
     if library_path.exists() {
         return library_path;
@@ -52,6 +52,6 @@ fn build(name: &str) -> PathBuf {
         "cc: {}",
         String::from_utf8_lossy(&output.stderr)
     );
-    fs::rename(&temp_path, &library_path).expect("move the library into place");
+    fs::rename(&temp_path, &library_path).expect("failed to move the library into place");
     library_path
 }

@@ -49,7 +49,7 @@ impl Scenario {
         let dir = tempfile::Builder::new()
             .prefix(&format!("tenure-{name}-"))
             .tempdir()
-            .expect("a temporary directory")
+            .expect("failed to create a temporary directory")
             .keep();
         let dir = dir.canonicalize().expect("the directory's canonical path");
         let binary = std::env::current_exe()

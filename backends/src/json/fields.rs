@@ -325,13 +325,13 @@ mod tests {
     fn fields(body: &str) -> Fields {
         match Fields::from_json(body.as_bytes()) {
             Ok(fields) => fields,
-            Err(error) => panic!("{body}: {error}"),
+            Err(error) => panic!("failed to parse {body}: {error}"),
         }
     }
 
     fn parse_error(body: &str) -> String {
         match Fields::from_json(body.as_bytes()) {
-            Ok(_) => panic!("accepted: {body:.80}"),
+            Ok(_) => panic!("an invalid body was accepted: {body:.80}"),
             Err(error) => error.to_string(),
         }
     }

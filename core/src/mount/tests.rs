@@ -110,7 +110,7 @@ impl TestCluster {
             }) => Some((mount.path.as_str().to_owned(), below.join("/"))),
             Err(MountError::Reserved) => Some(("reserved".to_owned(), String::new())),
             Err(MountError::NotFound) => None,
-            Err(error) => panic!("{error}"),
+            Err(error) => panic!("failed to route {text}: {error}"),
         }
     }
 

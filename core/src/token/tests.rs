@@ -148,7 +148,7 @@ impl TestCluster {
         match self.read(|context| identify(context, id)) {
             Ok(_) => true,
             Err(TokenError::InvalidToken) => false,
-            Err(error) => panic!("{error}"),
+            Err(error) => panic!("unexpected token error: {error}"),
         }
     }
 

@@ -126,7 +126,7 @@ fn main() -> ExitCode {
         .worker_threads(2)
         .enable_all()
         .build()
-        .expect("a runtime");
+        .expect("failed to start the Tokio runtime");
     let code = runtime.block_on(run(arguments));
     failpoints.teardown();
     code
@@ -189,7 +189,7 @@ async fn run(arguments: Arguments) -> ExitCode {
     };
     let listener = TcpListener::bind(arguments.control)
         .await
-        .expect("the control port");
+        .expect("failed to bind the control port");
     let service = Arc::new(Service {
         node,
         clock,
@@ -197,7 +197,8 @@ async fn run(arguments: Arguments) -> ExitCode {
     });
     service.node.set_unsealed(!arguments.sealed).await;
     tokio::spawn(activate_when_leader(Arc::clone(&service)));
-    let mut terminate = signal(SignalKind::terminate()).expect("SIGTERM");
+    let mut terminate =
+        signal(SignalKind::terminate()).expect("failed to install the SIGTERM handler");
     loop {
         tokio::select! {
             accepted = listener.accept() => {

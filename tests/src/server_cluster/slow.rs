@@ -98,7 +98,7 @@ impl SlowHardware {
     pub fn set_sync_delay(&self, delay: Duration) {
         let milliseconds = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
         let written = self.sync_delay.write_all_at(&milliseconds.to_ne_bytes(), 0);
-        written.expect("set the fsync delay");
+        written.expect("failed to set the fsync delay");
     }
 
     /// Changes the link, for open connections too.

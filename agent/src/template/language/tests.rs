@@ -25,7 +25,7 @@ fn fake_fetch(secrets: &BTreeMap<String, serde_json::Value>, query: &Query) -> V
         Query::Write(path, _) if path == "sys/capabilities-self" => {
             secret(json!({"capabilities": ["root"]}))
         }
-        Query::Write(path, _) => panic!("{path}"),
+        Query::Write(path, _) => panic!("unexpected write to {path}"),
         Query::Read(path) => {
             let name = path
                 .split(['/', '?'])

@@ -50,7 +50,7 @@ impl MockAws {
                 };
                 values(vec![("Arn", arn), (id_name, id)])
             }
-            AwsOperation::NewKeys => panic!("unexpected call"),
+            AwsOperation::NewKeys => panic!("the auth method must not create access keys"),
         }
     }
 }

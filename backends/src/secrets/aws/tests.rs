@@ -90,7 +90,7 @@ impl MockIamUser {
                 keys.retain(|key| key != id);
                 values(&[])
             }
-            other => panic!("{other}"),
+            other => panic!("unexpected AWS action {other}"),
         }
     }
 }

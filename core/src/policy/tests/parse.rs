@@ -11,7 +11,7 @@ const TOO_DEEP: PolicyErrorKind = PolicyErrorKind::Syntax(SyntaxErrorKind::TooDe
 
 fn parse_error(text: &str) -> PolicyError {
     match parse(text) {
-        Ok(_) => panic!("accepted: {text}"),
+        Ok(_) => panic!("an invalid policy was accepted: {text}"),
         Err(error) => error,
     }
 }

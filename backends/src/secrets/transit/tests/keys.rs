@@ -136,7 +136,7 @@ fn crypto_endpoints_write_nothing() {
             .replace("{source}", "all");
         let path = path.replace("{bytes}", "8");
         let done = world.write(&format!("t/{path}"), body.clone());
-        done.unwrap_or_else(|error| panic!("{path}: {error}"));
+        done.unwrap_or_else(|error| panic!("the request to {path} failed: {error}"));
         assert!(
             *world.store.records() == before,
             "{path} modified the store"

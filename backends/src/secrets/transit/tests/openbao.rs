@@ -23,7 +23,8 @@ fn openbao_backups_and_outputs_are_compatible() {
                 None => format!("t/{operation}/{name}"),
             };
             let response = world.write(&path, check[1].clone());
-            let response = response.unwrap_or_else(|error| panic!("{path}: {error}"));
+            let response =
+                response.unwrap_or_else(|error| panic!("the request to {path} failed: {error}"));
             if !check[2].is_null() {
                 assert_eq!(response, check[2], "{path} {}", check[1]);
             }

@@ -17,7 +17,8 @@ use crate::{
 /// Returns whether a rule allows a request with these parameters.
 fn passes(rule: &str, parameters: &Parameters<'_>) -> bool {
     let text = format!(r#"path "x" {{ capabilities = ["update"] {rule} }}"#);
-    let policy = policy::parse(&text).unwrap_or_else(|error| panic!("{rule}: {error}"));
+    let policy = policy::parse(&text)
+        .unwrap_or_else(|error| panic!("failed to parse the policy rule {rule}: {error}"));
     let acl = Acl::compile(&[&policy], None, tenure_core::types::UnixMillis::new(0));
     let decision = acl.decide("x", Operation::Update, Some(parameters));
     decision.allowed()
