@@ -2,7 +2,12 @@
 //!
 //! This crate never accesses a file, clock, socket or system random source. Time
 //! ([`types::UnixMillis`]), randomness ([`random::Random`]) and storage ([`state::Store`]) are
-//! passed in as arguments, so every rule can be simulated and replayed.
+//! passed in as arguments, so every operation can be simulated and replayed.
+//!
+//! Three terms recur. A *rule* is a pure function that implements one operation, such as creating a
+//! token. It takes a *permit* ([`token::Permit`]), the proof that the caller's policies allow the
+//! operation. It returns a *plan* ([`token::Plan`]): a transaction for the server to commit, and
+//! the response to send afterwards. In [`policy`], a rule is instead one `path` block of a policy.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! Plans password rotations in external systems: finds the passwords that are due, and records the
-//! outcome of each attempt. The active node makes the external calls.
+//! Prepares password rotations in external systems: finds the passwords that are due, and records
+//! the outcome of each attempt. The active node makes the external calls.
 
 use tenure_core::{
     random::Random,

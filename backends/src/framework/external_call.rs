@@ -1,6 +1,7 @@
 //! External calls: how a backend obtains anything outside the state, such as a slow computation or
-//! an external system's response. Planning stops at the first call without a result. The pipeline
-//! executes the call with no view pinned, then plans the request again.
+//! an external system's response. A handler only plans a request: it computes the writes and
+//! response without committing them. It stops at the first call without a result. The pipeline
+//! executes that call while it holds no snapshot of the state, then runs the handler again.
 
 use std::{cell::RefCell, sync::Arc};
 

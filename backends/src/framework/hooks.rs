@@ -1,6 +1,6 @@
 //! The hooks through which the active node renews, revokes and rotates what a backend has created
-//! in an external system. Like endpoint handlers, they only plan: they may run again on a newer
-//! state, and have no side effects.
+//! in an external system. Like endpoint handlers, they only compute writes and external calls for
+//! the server to execute. They may run again on a newer state, and have no side effects.
 
 use tenure_core::{
     random::Random,

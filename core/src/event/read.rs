@@ -1,4 +1,5 @@
-//! Reads events in pages. Event rows do not enter the read set, because no plan depends on them.
+//! Reads events in pages. Event rows do not enter the read set, because no transaction depends on
+//! them.
 
 use crate::state::{Event, EventFloor, Events, ReadError, RestoreMarks, View};
 

@@ -1,6 +1,6 @@
 //! Lease actions and the policy paths that authorize them. Without `sudo`, an action applies only
-//! to the caller's own leases; with `sudo`, to all leases. The rules check ownership themselves,
-//! and report another token's lease in the same way as a missing one.
+//! to the caller's own leases; with `sudo`, to all leases. The lease operations check ownership
+//! themselves, and report another token's lease in the same way as a missing one.
 
 use crate::{
     policy::Operation,

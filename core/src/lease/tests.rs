@@ -1,5 +1,5 @@
-//! Tests of the lease rules: single scenarios, races, and random operations checked against a naive
-//! model.
+//! Tests of the lease operations: single scenarios, races, and random operations checked against a
+//! naive model.
 
 mod credentials;
 mod model;

@@ -1,5 +1,5 @@
-//! Mount rules as pure functions: routing a path to its mount, and mounting, tuning, moving and
-//! unmounting.
+//! Mount operations as pure functions: routing a path to its mount, and mounting, tuning, moving
+//! and unmounting.
 //!
 //! Backends are identified only by their type name, which the caller validates. A mount's data is
 //! opaque to this module.

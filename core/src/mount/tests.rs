@@ -1,4 +1,4 @@
-//! Tests of the mount rules.
+//! Tests of the mount operations.
 
 mod attributes;
 

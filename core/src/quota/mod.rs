@@ -1,4 +1,4 @@
-//! Quota rules as pure functions.
+//! Quota management and enforcement, as pure functions.
 //!
 //! Rate limits cap how often a client may call a node. This module does the arithmetic, and the
 //! server stores each client's usage. Lease count quotas cap the number of leases and tokens. They

@@ -1,6 +1,7 @@
 //! Authorization. A token's policies decide by the logical path and operation of each action.
 //!
-//! Every operation requires a [`Permit`], and only [`authorize`] creates one.
+//! Every operation requires a [`Permit`], the proof that policies allow it, and only
+//! [`authorize`] creates one.
 
 use std::sync::Arc;
 

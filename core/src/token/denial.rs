@@ -1,5 +1,5 @@
-//! Details of a policy denial: the requested access and the deciding rule. Logs get all of it, and
-//! the caller gets the parts that it may know.
+//! Details of a policy denial: the requested access and the deciding policy rule. Logs get all of
+//! it, and the caller gets the parts that it may know.
 
 use std::{borrow::Cow, fmt};
 

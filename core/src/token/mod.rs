@@ -1,5 +1,6 @@
-//! Token rules, as pure functions from a [`Context`] (state, revocations and time) and a [`Permit`]
-//! to a [`Plan`]. Nothing here commits, blocks or holds state.
+//! Token operations, as pure functions called rules. Each takes a [`Context`] (state, revocations
+//! and time) and a [`Permit`] (proof of authorization), and returns a [`Plan`] (an uncommitted
+//! transaction and its response). Nothing here commits, blocks or holds state.
 //!
 //! A service token is valid if its record exists, it has not expired, no tombstone revokes it or an
 //! ancestor, all its ancestors are valid, and its source path has not been revoked since it was

@@ -1,5 +1,5 @@
-//! Tests of the token rules: single scenarios, races, and random operations checked against a naive
-//! model.
+//! Tests of the token operations: single scenarios, races, and random operations checked against a
+//! naive model.
 
 mod diagnostics;
 mod kinds;

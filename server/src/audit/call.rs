@@ -1,6 +1,6 @@
 //! Collects audit details while a request is served: the caller, the path and mount, the deciding
-//! rule, and what the request created. The pipeline records each as it learns it, and later values
-//! replace earlier ones.
+//! policy rule, and what the request created. The pipeline records each as it learns it, and later
+//! values replace earlier ones.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,4 +1,4 @@
-//! Executes the external calls at which a backend's plan stops.
+//! Executes the external calls whose results a backend's handler needs before it can finish.
 
 use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, Output};
 use tokio::{task::spawn_blocking, time::Instant};

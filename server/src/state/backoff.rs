@@ -1,6 +1,6 @@
 //! Randomized backoff for a call that conflicts repeatedly. Each commit to a hot key invalidates
-//! every other plan for it, and replanning all of them at once would waste the CPU. It never waits
-//! past the deadline.
+//! every other uncommitted transaction that read it, and recomputing all of them at once would
+//! waste the CPU. It never waits past the deadline.
 
 use std::time::Duration;
 

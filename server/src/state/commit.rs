@@ -1,4 +1,4 @@
-//! Commits that the node makes outside the pipeline's planning loop, such as from background tasks.
+//! Commits that the node makes outside the request pipeline, such as from background tasks.
 
 use tenure_core::state::{Txn, View};
 use tenure_raft::batch::SubmitError;

@@ -1,5 +1,5 @@
 //! Adapters between `core` and `raft`. They present a replicated view as a `core` store, and
-//! convert planned transactions to the form that the sequencer takes.
+//! convert `core`'s uncommitted transactions to the form that the sequencer takes.
 
 use bytes::Bytes;
 use tenure_core::{

@@ -1,4 +1,4 @@
-//! Plans a gRPC request: its cache key, whether it can be repeated, and what it revokes.
+//! Classifies a gRPC request: its cache key, whether it can be repeated, and what it revokes.
 
 use bytes::Bytes;
 use http::{Method, Request};

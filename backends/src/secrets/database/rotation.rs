@@ -1,5 +1,6 @@
-//! Plans password rotations. A connection's root password is rotated on request, and a static
-//! role's also periodically. Interrupted rotations are resumed here too.
+//! Prepares password rotations, which the active node then executes. A connection's root password
+//! is rotated on request, and a static role's also periodically. Interrupted rotations are resumed
+//! here too.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Plans two requests on the same state, and checks that their read and write sets conflict
-//! whenever one must observe the other.
+//! Computes the transactions of two requests from the same state, and checks that their read and
+//! write sets conflict whenever one must observe the other.
 
 use super::*;
 use crate::{

@@ -1,4 +1,4 @@
-//! Token scenarios, each testing one rule.
+//! Token scenarios, each testing one behaviour.
 
 use std::{collections::BTreeMap, num::NonZeroU32};
 

@@ -1,5 +1,5 @@
 //! Formats audit records. Each is one line of JSON with Vault's fields, so that tools for Vault's
-//! audit log can read it. Tenure adds the deciding rule, as `policy_results.rule`.
+//! audit log can read it. Tenure adds the deciding policy rule, as `policy_results.rule`.
 //!
 //! Tokens, accessors and values are replaced with HMACs. Names, paths, policies and addresses are
 //! in plaintext.
