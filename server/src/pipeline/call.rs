@@ -13,7 +13,7 @@ use tenure_core::{
 use tenure_proto::Rpc;
 use tokio::time::Instant;
 
-use super::{ListWindow, UnauthenticatedEndpoint};
+use super::ListWindow;
 use crate::{error::Error, instance::Instance, requester::Requester};
 
 /// Where a call is executed.
@@ -27,6 +27,15 @@ pub enum Access {
     Routed,
     /// On the node that received it. It is never forwarded.
     Local,
+}
+
+/// The endpoints that a listener can allow without a token. See `config::UnauthenticatedAccess`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnauthenticatedEndpoint {
+    /// Generating new key shares.
+    Rekey,
+    /// Generating a root token.
+    GenerateRoot,
 }
 
 /// What a call counts as for the key share rate limit.

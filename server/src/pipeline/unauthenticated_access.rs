@@ -4,19 +4,11 @@
 use tenure_core::policy::Operation;
 use tonic::Code;
 
+pub use super::call::UnauthenticatedEndpoint;
 use super::{
     AnyCall, Context, Execution, Pipeline, effect::AuthorizedBy, wrap::wrapping_unsupported,
 };
 use crate::error::Error;
-
-/// The endpoints that a listener can allow without a token. See `config::UnauthenticatedAccess`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnauthenticatedEndpoint {
-    /// Generating new key shares.
-    Rekey,
-    /// Generating a root token.
-    GenerateRoot,
-}
 
 impl Pipeline {
     /// Executes a call that the listener allows without a token.
