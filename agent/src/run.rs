@@ -247,7 +247,8 @@ async fn run_until_stopped(
 }
 
 impl Tasks {
-    /// Waits for a stop signal, a failed task or, if `once` is set, all writing tasks to finish.
+    /// Waits for a stop signal, a failed task or, if `exit_after_auth` is set, all writing tasks to
+    /// finish.
     async fn until_stopped(
         &mut self,
         signals: &mut Signals,

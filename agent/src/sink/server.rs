@@ -53,7 +53,7 @@ impl SinkServer {
         Ok(Self { sinks, issued })
     }
 
-    /// Writes each new token. If `once` is set, returns after the first.
+    /// Writes each new token. If `exit_after_write` is set, returns after the first.
     pub(crate) async fn run(mut self, exit_after_write: bool) {
         tracing::info!("starting sink server");
         let mut number = 0;

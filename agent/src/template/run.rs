@@ -63,9 +63,9 @@ struct Renderer<U> {
     failure: Option<String>,
 }
 
-/// Renders templates until `stop` is cancelled or, if `once` is set, until all are written.
-/// `terminations` reports the IDs of leases and the accessors of tokens that expired or were
-/// revoked. A reloaded configuration replaces the file templates and settings.
+/// Renders templates until `stop` is cancelled or, if `exit_after_render` is set, until all are
+/// written. `terminations` reports the IDs of leases and the accessors of tokens that expired or
+/// were revoked. A reloaded configuration replaces the file templates and settings.
 ///
 /// # Errors
 /// A template is invalid, or a fatal error occurred.

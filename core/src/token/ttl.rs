@@ -401,8 +401,8 @@ mod tests {
             let config = TtlConfig::new(Ttl::from_seconds(default).unwrap(), max).unwrap();
             let terms = RequestedTtls { ttl, explicit_max, period, root };
             let grant = grant(&config, terms, NOW);
-            let asked_nothing = [ttl, explicit_max, period].iter().all(|r| r.requested().is_none());
-            prop_assert_eq!(grant.expiry == Expiry::Never, root && asked_nothing);
+            let no_limit_set = [ttl, explicit_max, period].iter().all(|r| r.requested().is_none());
+            prop_assert_eq!(grant.expiry == Expiry::Never, root && no_limit_set);
             prop_assert_eq!(grant.ttl.is_none(), grant.expiry == Expiry::Never);
             let Expiry::At(first_end) = grant.expiry else { return Ok(()) };
             prop_assert!(first_end > NOW && first_end <= NOW.saturating_add(max));

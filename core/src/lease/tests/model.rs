@@ -133,7 +133,7 @@ impl Model {
         !lease.revoked && self.cluster.now < lease.expires && self.token_is_valid(lease.owner)
     }
 
-    /// Returns the expected result code when token `by` operates on this lease.
+    /// Returns the expected result code when token `actor` operates on this lease.
     fn expected(&self, lease: usize, actor: usize) -> &'static str {
         let may_manage = actor == 0 || actor == self.leases[lease].owner;
         match (

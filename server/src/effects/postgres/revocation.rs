@@ -314,7 +314,7 @@ RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END I
 /// around them commit together at the end. Other forms of commit fail while the admin is a member.
 fn without_commit(statements: &str) -> String {
     let (mut quotes, mut dollars) = (0, 0);
-    let kept = statements.split(';').filter(|statement| {
+    let retained = statements.split(';').filter(|statement| {
         let lines = statement
             .lines()
             .filter(|line| !line.trim_start().starts_with("--"));
@@ -330,7 +330,7 @@ fn without_commit(statements: &str) -> String {
                 ["COMMIT" | "END"] | ["COMMIT" | "END", "WORK" | "TRANSACTION"]
             )
     });
-    kept.collect::<Vec<_>>().join(";")
+    retained.collect::<Vec<_>>().join(";")
 }
 
 #[cfg(test)]
