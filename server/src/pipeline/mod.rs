@@ -56,14 +56,13 @@ pub use self::{
     any_call::{AnyCall, AuthorizedCall, CallKind},
     call::{
         Access, Call, Effect, EffectContext, ListOptions, Planned, Scope, ShareCharge,
-        UnauthenticatedScope,
+        UnauthenticatedEndpoint, UnauthenticatedScope,
     },
     context::{CallOptions, Context},
     external_work::ExternalWork,
     list_window::ListWindow,
     parameters::{CallParameters, RawParameters},
     response::CallResponse,
-    unauthenticated_access::UnauthenticatedEndpoint,
     wrap::WrapSettings,
 };
 use self::{decide::Decision, effect::AuthorizedBy};

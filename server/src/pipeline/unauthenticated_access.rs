@@ -4,7 +4,6 @@
 use tenure_core::policy::Operation;
 use tonic::Code;
 
-pub use super::call::UnauthenticatedEndpoint;
 use super::{
     AnyCall, Context, Execution, Pipeline, effect::AuthorizedBy, wrap::wrapping_unsupported,
 };
