@@ -123,7 +123,7 @@ pub enum RotationOutcome {
     /// The external system set the new password, but no login has verified it yet.
     Unverified,
     /// This attempt changed nothing, but an earlier one may have.
-    Untouched,
+    NotApplied,
     /// Either password may be in effect, and no attempt is in progress.
     Unknown,
     /// Either password may be in effect, and the attempt may still be applied.

@@ -1,5 +1,6 @@
-//! Lease rules. Like the [`token`](crate::token) rules, they are pure functions from a permit to a
-//! plan. Nothing here commits, blocks or holds state.
+//! Lease operations. As in [`token`](crate::token), each is a pure function that takes an
+//! authorized request (a permit) and returns the transaction to commit and the response (a plan).
+//! Nothing here commits, blocks or holds state.
 //!
 //! A lease is valid if its record exists, it has not expired, no prefix tombstone revokes it, and
 //! its token is valid. This is checked on every use. An external credential is revoked

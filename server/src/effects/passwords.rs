@@ -106,7 +106,8 @@ impl RotationBackoffs {
                 self.0.insert(target, (now + backoff, backoff));
             }
         }
-        // A password that is still due would have been retried by now.
+        // Forget entries that expired long ago. A password that is still due would have been
+        // retried and recorded again, so its role was deleted or rotated by a request.
         self.0
             .retain(|_, (until, _)| now < *until + 10 * BACKOFF_MAX);
     }
@@ -172,13 +173,13 @@ impl PasswordRotator {
 impl RotationDeps {
     async fn read_state<T>(
         &self,
-        rule: impl FnOnce(tenure_core::token::Context<'_>) -> Result<T, Error>,
+        read: impl FnOnce(tenure_core::token::Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let pinned = self.state.pin(false, Instant::now() + STEP_TIMEOUT).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
-        rule(pinned.context(&view, &keys, &ttl, &(), None))
+        read(pinned.context(&view, &keys, &ttl, &(), None))
     }
 
     /// Rotates a connection's due passwords in sequence. No rotation starts unless a login to the
@@ -196,10 +197,10 @@ impl RotationDeps {
             .map(|target| (target, false))
             .collect();
         for (target, is_changed) in &mut attempts {
-            let reached = drivers
+            let login = drivers
                 .call_database(&call, Instant::now() + STEP_TIMEOUT)
                 .await;
-            if reached != DatabaseOutcome::Done {
+            if login != DatabaseOutcome::Done {
                 break;
             }
             let changed = self.rotate_due(target).await;
@@ -216,14 +217,20 @@ impl RotationDeps {
     }
 
     async fn rotate_due(&self, target: &PasswordOwner) -> Result<(), Error> {
-        let begun = Mutex::new(None);
-        let take = || begun.lock().unwrap_or_else(PoisonError::into_inner).take();
+        // The planner runs again after a conflict, so only its last rotation counts.
+        let planned = Mutex::new(None);
+        let take = || {
+            planned
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .take()
+        };
         let begin: TxnPlanner<'_> = &|context, random| {
             drop(take());
             let Some((txn, rotation)) = begin_rotation(context, target, random)? else {
                 return Ok(Txn::default());
             };
-            *begun.lock().unwrap_or_else(PoisonError::into_inner) = Some(rotation);
+            *planned.lock().unwrap_or_else(PoisonError::into_inner) = Some(rotation);
             Ok(txn)
         };
         commit(&self.state, begin).await?;
@@ -248,26 +255,26 @@ pub async fn rotate(
         .drivers
         .database(server)
         .map_err(Error::internal)?;
-    let latest = rotation.started_at.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
+    let start_deadline_ms = rotation.started_at.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
     // If this node stops being active, the next active node can resume the rotation.
-    let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
+    let is_in_time = || node.is_active() && node.cluster_time_ms() <= start_deadline_ms;
     // The attempt, including the verification logins, must finish before another attempt may start.
     let attempt_end =
         (rotation.started_at.get()).saturating_add(CREDENTIAL_ISSUE_MS_MAX - FINAL_COMMIT_MS);
     let attempt_end =
         Instant::now() + Duration::from_millis(attempt_end.saturating_sub(node.cluster_time_ms()));
     let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-    let user = rotation.call.work.statements();
+    let statements = rotation.call.work.statements();
     let (result, applied) = driver
-        .set_password(server, user, &is_in_time, deadline)
+        .set_password(server, statements, &is_in_time, deadline)
         .await;
     let outcome = match (&rotation.probes, applied) {
-        (_, CreationOutcome::NotCreated) => RotationOutcome::Untouched,
+        (_, CreationOutcome::NotCreated) => RotationOutcome::NotApplied,
         (_, CreationOutcome::Interrupted) => RotationOutcome::Pending,
         (None, CreationOutcome::Finished) if result == DatabaseOutcome::Done => {
             RotationOutcome::Changed
         }
-        (None, CreationOutcome::Finished) => RotationOutcome::Untouched,
+        (None, CreationOutcome::Finished) => RotationOutcome::NotApplied,
         (Some(probes), CreationOutcome::Finished) => {
             let next = driver.accepts_password(&probes.next, attempt_end).await;
             let old = driver.accepts_password(&probes.old, attempt_end).await;

@@ -38,7 +38,7 @@ pub enum UnauthenticatedEndpoint {
     GenerateRoot,
 }
 
-/// What a call counts as for the key share rate limit.
+/// How a call counts against the rate limit on submitting unseal and recovery key shares.
 #[derive(Clone, Copy)]
 pub enum ShareCharge<'a> {
     /// It starts a rekey or generate-root attempt.

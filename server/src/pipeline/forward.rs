@@ -1,7 +1,7 @@
 //! Forwards a call to the active node, as a typed message on the peer port. A call is forwarded at
 //! most one hop, and its token is the caller's only identity.
 //!
-//! **Invariant:** a write is sent at most once. If the response is lost, the caller is told that
+//! **Invariant:** a write is sent at most once. If the response is lost, the error reports that
 //! the write may have been applied.
 
 use std::{error::Error as _, time::Duration};

@@ -115,10 +115,10 @@ impl PasswordChange {
         match outcome {
             RotationOutcome::Changed => *password = existing.next,
             RotationOutcome::Unchanged if !existing.is_set => {}
-            RotationOutcome::Untouched if existing.is_first() => {}
+            RotationOutcome::NotApplied if existing.is_first() => {}
             RotationOutcome::Pending => *change = Some(existing),
             RotationOutcome::Unchanged
-            | RotationOutcome::Untouched
+            | RotationOutcome::NotApplied
             | RotationOutcome::Unverified
             | RotationOutcome::Unknown => {
                 existing.is_set |= outcome == RotationOutcome::Unverified;
@@ -200,7 +200,7 @@ mod tests {
         let later = NOW.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
         assert_eq!(begin(&mut change, later, "b"), "a");
         // The second attempt changes nothing, but the first may have.
-        settle(&mut change, &mut password, RotationOutcome::Untouched);
+        settle(&mut change, &mut password, RotationOutcome::NotApplied);
         let existing = change.as_ref().unwrap();
         assert!(existing.next == "a" && password == "old" && !existing.is_due(NOW));
         assert!(existing.is_due(NOW.saturating_add_ms(ROTATION_RETRY_MS_MIN)));
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn ineffective_first_attempt_leaves_no_state() {
-        for outcome in [RotationOutcome::Untouched, RotationOutcome::Unchanged] {
+        for outcome in [RotationOutcome::NotApplied, RotationOutcome::Unchanged] {
             let (mut change, mut password) = (None, "old".to_owned());
             begin(&mut change, NOW, "a");
             PasswordChange::settle(&mut change, &mut password, outcome, NOW);

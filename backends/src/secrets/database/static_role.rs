@@ -145,11 +145,11 @@ impl StaticRole {
     /// case the role must be deleted.
     pub fn finish(&mut self, outcome: RotationOutcome, now: UnixMillis) -> bool {
         let is_first = self.change.as_ref().is_some_and(PasswordChange::is_first);
-        let is_rejected = is_first && outcome == RotationOutcome::Untouched;
+        let is_rejected = is_first && outcome == RotationOutcome::NotApplied;
         let outcome = match outcome {
-            RotationOutcome::Untouched if self.password.is_empty() && is_first => return false,
+            RotationOutcome::NotApplied if self.password.is_empty() && is_first => return false,
             // The rotation is still due, so retry it.
-            RotationOutcome::Untouched => RotationOutcome::Unknown,
+            RotationOutcome::NotApplied => RotationOutcome::Unknown,
             outcome => outcome,
         };
         PasswordChange::settle(&mut self.change, &mut self.password, outcome, now);

@@ -338,7 +338,7 @@ fn static_role_stores_and_rotates_password() {
         name: "other".to_owned(),
     };
     // The role is deleted if its first rotation changed nothing.
-    finish(&mut world, &owner, RotationOutcome::Untouched);
+    finish(&mut world, &owner, RotationOutcome::NotApplied);
     assert_eq!(
         reason(world.read("db/static-roles/other")),
         "SECRET_NOT_FOUND"
@@ -359,7 +359,7 @@ fn static_role_stores_and_rotates_password() {
         world.read("db/static-creds/other").unwrap()["password"],
         first["password"]
     );
-    finish(&mut world, &owner, RotationOutcome::Untouched);
+    finish(&mut world, &owner, RotationOutcome::NotApplied);
     assert!(due_now(&mut world).is_empty());
     world.now = world.now.saturating_add_ms(10_000);
     begin(&mut world, &owner);
