@@ -1,6 +1,6 @@
 /*
- * clockshift: an LD_PRELOAD library that shifts the wall clock of one process, and nothing
- * else: clocks that count from boot stay as they are, as when somebody sets a machine's date.
+ * clockshift: an LD_PRELOAD library that shifts the wall clock of one process. Monotonic
+ * clocks are unaffected, as when an administrator sets the date.
  *
  *   CLOCKSHIFT_FILE  a file of 8 bytes, the shift in milliseconds (native endian, signed). It
  *                    is mapped, so writing to it moves the clock of the running process.
@@ -19,7 +19,7 @@
 
 #define EXPORT __attribute__((visibility("default")))
 #define SECOND_NS 1000000000L
-/* Times before this one (2001) are of a clock that counts from boot. */
+/* Times before this one (2001) come from a monotonic clock. */
 #define WALL_SECONDS_MIN 1000000000L
 
 static const volatile int64_t *shift_ms;
@@ -30,7 +30,7 @@ __attribute__((constructor)) static void map_shift(void) {
         return;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     void *page = fd < 0 ? MAP_FAILED : mmap(NULL, sizeof(int64_t), PROT_READ, MAP_SHARED, fd, 0);
-    /* A test whose clocks are silently right proves nothing. */
+    /* Fail loudly: with an unshifted clock, the test would pass without testing anything. */
     if (page == MAP_FAILED) {
         perror("clockshift: CLOCKSHIFT_FILE");
         abort();
@@ -75,7 +75,7 @@ EXPORT time_t time(time_t *out) {
     return now.tv_sec;
 }
 
-/* Its deadline comes from the shifted clock; the kernel waits by its own. */
+/* The deadline comes from the shifted clock, but the kernel uses the real one. */
 EXPORT int pthread_cond_timedwait(pthread_cond_t *restrict condition,
                                   pthread_mutex_t *restrict mutex,
                                   const struct timespec *restrict deadline) {

@@ -1,13 +1,13 @@
 /*
- * lostwrite: an LD_PRELOAD library that keeps, beside a data folder, a mirror of it that
- * holds only what was made durable. Killing the process and going on from the mirror is a
- * power cut: every byte that was never synced is gone.
+ * lostwrite: an LD_PRELOAD library that maintains a mirror of a data directory with only
+ * the durable data. Killing the process and restarting from the mirror simulates a power
+ * loss: every unsynced byte is gone.
  *
- *   LOSTWRITE_ROOT         the data folder (absolute)
+ *   LOSTWRITE_ROOT         the data directory (absolute)
  *   LOSTWRITE_MIRROR       the mirror (absolute, on the same machine, outside the root)
  *   LOSTWRITE_IGNORE_SYNC  comma separated; a sync of a path that contains one of these
- *                          parts (of a folder: with a slash at its end) returns success
- *                          and makes nothing durable. It plants the bug that a lost-write
+ *                          parts (with a trailing slash for a directory) returns success
+ *                          and makes nothing durable. It injects the bug that a lost-write
  *                          test must find.
  *   LOSTWRITE_SYNC_US      every sync waits so many microseconds first (a slow disk)
  *   LOSTWRITE_REAL_SYNC    when set, the real sync is done too (not needed: a killed
@@ -15,8 +15,8 @@
  *
  * The model:
  *   - content: fsync and fdatasync of a file bring the mirror up to the file's content;
- *     written ranges are tracked, so only those are copied. sync_file_range is no
- *     durability. A file that existed when the process first opened it counts as unsynced.
+ *     written ranges are tracked, so only those are copied. sync_file_range does not
+ *     make data durable. A file that existed when the process first opened it counts as unsynced.
  *   - names: durable by fsync of the directory (which makes the mirror's directory equal
  *     to the real one: creations, renames, links, removals), or by fsync of a new file
  *     itself, as on ext4 and xfs. A rename or an unlink whose directory is never synced is
@@ -60,7 +60,7 @@ typedef struct {
     int64_t start, end;
 } range_t;
 
-/* One file of the data folder. Never freed: a descriptor may still point here. */
+/* One file of the data directory. Never freed: a descriptor may still point here. */
 typedef struct inode {
     dev_t dev;
     ino_t ino;
@@ -167,7 +167,7 @@ static void init(void) {
     mkdir(mirror, 0700);
     snprintf(store, sizeof store, "%s/.lostwrite", mirror);
     mkdir(store, 0700);
-    /* No id of an earlier process on the same mirror comes back. */
+    /* Never reuse an ID of an earlier process on the same mirror. */
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     next_id = (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
@@ -334,7 +334,7 @@ static void make_empty(const char *path) {
 }
 
 /*
- * The inode of a file of the data folder. `created`: this call made the file, so nothing of
+ * The inode of a file of the data directory. `created`: this call created the file, so none of
  * it is durable. Otherwise what the mirror has under its name is its durable content.
  */
 static inode_t *inode_of(const struct stat *st, const char *rel, bool created) {
@@ -365,7 +365,7 @@ static inode_t *inode_of(const struct stat *st, const char *rel, bool created) {
     return node;
 }
 
-/* Makes a file known under the name that it has now, before the name changes. */
+/* Registers a file under its current name, before it is renamed. */
 static void know(const char *rel) {
     char path[PATH_MAX];
     struct stat st;
@@ -374,7 +374,7 @@ static void know(const char *rel) {
         inode_of(&st, rel, false);
 }
 
-/* Forgets an inode whose last name goes; an inode number may come back for a new file. */
+/* Forgets an inode whose last link is removed, because inode numbers are reused. */
 static void forget(const struct stat *st) {
     if (!S_ISREG(st->st_mode) || st->st_nlink > 1)
         return;
@@ -641,7 +641,7 @@ static int open_at(int dirfd, const char *path, int flags, mode_t mode) {
     bool created = false;
     int fd = -1;
     if ((flags & O_CREAT) && !temporary) {
-        /* O_EXCL first, so that it is certain who made the file. */
+        /* O_EXCL first, to learn whether this call creates the file. */
         fd = real_openat(dirfd, path, flags | O_EXCL, mode);
         created = fd >= 0;
         if (fd < 0 && (errno != EEXIST || (flags & O_EXCL)))
@@ -763,7 +763,7 @@ EXPORT int fcntl64(int fd, int command, ...) {
 
 /* ---------------------------------------------------------------------- writing */
 
-/* Notes a write at the file's own position, which has just moved over it. */
+/* Records a write that ended at the current file offset. */
 static ssize_t wrote(int fd, ssize_t n) {
     inode_t *node = n > 0 ? tracked(fd) : NULL;
     if (node && !node->directory) {
