@@ -56,8 +56,6 @@ use crate::{
     state::{Keys, SealInfo, StateView, Unsealed},
 };
 
-/// The size of the root key, in bytes.
-const ROOT_KEY_BYTES: usize = 32;
 /// How long a node tries to catch up with a leader before it verifies key shares.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent unseal requests, counted separately for known shares and for

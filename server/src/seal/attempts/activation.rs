@@ -14,9 +14,9 @@ use tenure_raft::reads::Consistency;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Attempts, ShareCollector, no_attempt,
-    rekey::{CompletedRekey, RekeyStatus, RekeyUpdate, ValidatedRekeyPlan},
-    verification::PendingVerification,
+    collector::{ShareCollector, no_attempt},
+    registry::Attempts,
+    slots::{CompletedRekey, PendingVerification, RekeyStatus, RekeyUpdate, ValidatedRekeyPlan},
 };
 use crate::{
     error::Error,

@@ -22,32 +22,18 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::{
-    Attempts, ShareCollector, activation::COMMIT_POLL_INTERVAL, attempt_in_progress, no_attempt,
+    activation::COMMIT_POLL_INTERVAL,
+    collector::{ShareCollector, attempt_in_progress, no_attempt},
+    registry::Attempts,
+    slots::{GenerateRootAttempt, TokenProtection},
 };
 use crate::{
-    error::Error,
-    limits::REKEY_COMMIT_MS_MAX,
-    random::SystemRandom,
-    requester::Requester,
-    seal::pgp::{self, PgpKey},
-    state::StateView,
+    error::Error, limits::REKEY_COMMIT_MS_MAX, random::SystemRandom, requester::Requester,
+    seal::pgp, state::StateView,
 };
-
-/// A generate-root attempt in progress.
-pub(super) struct GenerateRootAttempt {
-    pub(super) collector: ShareCollector,
-    protection: TokenProtection,
-}
 
 /// Length of the one-time passwords that the CLI of the first release generates.
 const LEGACY_OTP_CHARS: usize = 32;
-
-/// How the token is protected in the response.
-#[derive(Clone)]
-enum TokenProtection {
-    Otp(Secret<String>),
-    Pgp(Arc<PgpKey>),
-}
 
 impl TokenProtection {
     fn fingerprint(&self) -> String {

@@ -1,7 +1,7 @@
 //! Starts a rekey and collects the current key shares for it. `activation` and `verification`
 //! complete it.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use tenure_core::{
     barrier::shamir::{self, Share},
@@ -10,17 +10,13 @@ use tenure_core::{
     token::ShareKind,
     types::UnixMillis,
 };
-use tokio::time::Instant;
 
 use super::{
-    Attempts, ShareCollector, attempt_in_progress, no_attempt, verification::PendingVerification,
+    collector::{ShareCollector, attempt_in_progress, no_attempt},
+    registry::Attempts,
+    slots::{RekeyAttempt, RekeyStatus, RekeyUpdate, ValidatedRekeyPlan},
 };
-use crate::{
-    error::Error,
-    limits::REKEY_RESPONSE_RETENTION_MS,
-    requester::Requester,
-    seal::pgp::{self, PgpKey},
-};
+use crate::{error::Error, requester::Requester, seal::pgp};
 
 /// The parameters of a rekey request.
 #[derive(Clone, Debug, Default)]
@@ -35,17 +31,6 @@ pub struct RekeyPlan {
     pub pgp_keys: Vec<Vec<u8>>,
     /// Whether to store a backup of the encrypted shares.
     pub backup: bool,
-}
-
-/// A validated [`RekeyPlan`], with its PGP keys parsed.
-#[derive(Clone)]
-pub(super) struct ValidatedRekeyPlan {
-    /// The number of new shares, or 0 if a provider protects the key.
-    pub(super) shares: u8,
-    pub(super) threshold: u8,
-    pub(super) verify: bool,
-    pub(super) pgp: Arc<[PgpKey]>,
-    pub(super) backup: bool,
 }
 
 impl RekeyPlan {
@@ -72,47 +57,6 @@ impl RekeyPlan {
     }
 }
 
-/// A rekey in progress.
-pub(super) struct RekeyAttempt {
-    pub(super) plan: ValidatedRekeyPlan,
-    pub(super) collector: ShareCollector,
-    pub(super) verification: Option<PendingVerification>,
-}
-
-impl RekeyAttempt {
-    pub(super) fn is_expired(&self) -> bool {
-        match &self.verification {
-            Some(verification) => verification.collector.is_expired(),
-            None => self.collector.is_expired(),
-        }
-    }
-}
-
-/// The status of a rekey.
-#[derive(Clone, Debug, Default)]
-pub struct RekeyStatus {
-    /// Whether a rekey is in progress.
-    pub started: bool,
-    /// The attempt's nonce.
-    pub nonce: String,
-    /// The number of new shares.
-    pub shares: u8,
-    /// The number of new shares required to reconstruct the key.
-    pub threshold: u8,
-    /// The number of current shares submitted.
-    pub progress: u8,
-    /// The number of current shares required.
-    pub required: u8,
-    /// Whether the new shares must be verified.
-    pub verify: bool,
-    /// The verification nonce, once the new shares await verification.
-    pub verification_nonce: String,
-    /// The fingerprints of the PGP keys that the new shares are encrypted to.
-    pub fingerprints: Vec<String>,
-    /// Whether a backup of the encrypted shares is stored.
-    pub backup: bool,
-}
-
 impl RekeyStatus {
     /// Hides the nonces from an unauthorized caller, who could use them to cancel the attempt.
     fn redacted_for(mut self, requester: &Requester<'_>) -> Self {
@@ -121,55 +65,6 @@ impl RekeyStatus {
             self.verification_nonce.clear();
         }
         self
-    }
-}
-
-/// The result of submitting a share.
-#[derive(Clone)]
-pub struct RekeyUpdate {
-    /// The rekey's status.
-    pub status: RekeyStatus,
-    /// The new shares, PGP-encrypted if requested, once they are generated.
-    pub shares: Option<Vec<Share>>,
-    /// Whether it is unknown if the new shares took effect.
-    pub in_doubt: bool,
-}
-
-/// A completed rekey. The final request can be repeated, because its response is the only copy of
-/// the new shares.
-pub(super) struct CompletedRekey {
-    kind: ShareKind,
-    nonce: String,
-    /// The share that reached the threshold. The original caller has it, but a client that only saw
-    /// the nonce does not.
-    last_share: Share,
-    response: RekeyUpdate,
-    completed_at: Instant,
-}
-
-impl CompletedRekey {
-    pub(super) fn new(
-        kind: ShareKind,
-        nonce: &str,
-        last_share: Share,
-        response: &RekeyUpdate,
-    ) -> Self {
-        Self {
-            kind,
-            nonce: nonce.to_owned(),
-            last_share,
-            response: response.clone(),
-            completed_at: Instant::now(),
-        }
-    }
-
-    pub(super) fn is_expired(&self) -> bool {
-        self.completed_at.elapsed() >= Duration::from_millis(REKEY_RESPONSE_RETENTION_MS)
-    }
-
-    fn replay(&self, kind: ShareKind, share: &Share, nonce: &str) -> Option<RekeyUpdate> {
-        let is_same = self.kind == kind && self.nonce == nonce && self.last_share == *share;
-        is_same.then(|| self.response.clone())
     }
 }
 

@@ -1,24 +1,16 @@
 //! Rekey verification. The holders of the new key shares submit them one at a time, to prove that
 //! they received them. The new shares take effect only after that.
 
-use tenure_core::{
-    barrier::shamir::Share,
-    seal::{CandidateKey, SealError, ShareQuorum},
-    token::ShareKind,
-};
+use tenure_core::{barrier::shamir::Share, seal::SealError, token::ShareKind};
 use tenure_edge::listen::Applied;
 
 use super::{
-    Attempts, ShareCollector, attempt_in_progress, check_length, no_attempt, unknown_share,
+    collector::{ShareCollector, attempt_in_progress, no_attempt},
+    current_shares::{check_length, unknown_share},
+    registry::Attempts,
+    slots::PendingVerification,
 };
 use crate::{error::Error, requester::Requester};
-
-/// New shares that await verification.
-pub(super) struct PendingVerification {
-    pub(super) collector: ShareCollector,
-    pub(super) quorum: ShareQuorum,
-    pub(super) candidate: CandidateKey,
-}
 
 /// The status of a rekey verification.
 #[derive(Clone, Debug, Default)]

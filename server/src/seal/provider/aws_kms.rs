@@ -12,7 +12,7 @@ use tenure_backends::{
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::{PROBE, ProviderError, SealProvider};
+use super::interface::{PROBE, ProviderError, SealProvider};
 use crate::{
     config::AwsKmsSeal,
     effects::{

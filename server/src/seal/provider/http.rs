@@ -161,7 +161,7 @@ fn certificates(name: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>,
 
 #[cfg(test)]
 mod tests {
-    use super::{super::ProviderError, *};
+    use super::{super::interface::ProviderError, *};
     use crate::limits::SEAL_ERROR_CHARS_MAX;
 
     #[test]

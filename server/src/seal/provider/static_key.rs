@@ -9,7 +9,7 @@ use tenure_core::{
     state::StoredRootKey,
 };
 
-use super::{ProviderError, SealProvider};
+use super::interface::{ProviderError, SealProvider};
 use crate::{
     config::{KeySource, StaticSeal},
     random::SystemRandom,

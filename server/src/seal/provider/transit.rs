@@ -15,8 +15,8 @@ use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use super::{
-    PROBE, ProviderError, SealProvider,
     http::{self, HttpError},
+    interface::{PROBE, ProviderError, SealProvider},
 };
 use crate::{config::TransitSeal, limits::SEAL_TRANSIT_KEY_CHECK_MS};
 
