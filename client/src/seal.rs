@@ -73,6 +73,17 @@ impl Client {
         self.send_unseal(v1::UnsealRequest {
             share: share.to_vec(),
             reset: false,
+            migrate: false,
+        })
+        .await
+    }
+
+    /// Submits one unseal or recovery key share to authorize the node's pending seal migration.
+    pub async fn unseal_for_migration(&self, share: &[u8]) -> Result<v1::SealStatus, Error> {
+        self.send_unseal(v1::UnsealRequest {
+            share: share.to_vec(),
+            reset: false,
+            migrate: true,
         })
         .await
     }
@@ -82,6 +93,7 @@ impl Client {
         self.send_unseal(v1::UnsealRequest {
             share: Vec::new(),
             reset: true,
+            migrate: false,
         })
         .await
     }

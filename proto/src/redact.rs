@@ -66,7 +66,7 @@ redacted_debug! {
     LookupWrappingRequest: (token) ();
     RewrapRequest: (token) ();
     InitResponse: (shares, root_token, recovery_shares) ();
-    UnsealRequest: (share) (reset);
+    UnsealRequest: (share) (reset, migrate);
     UpdateRekeyRequest: (share) (target, nonce);
     UpdateRekeyResponse: (shares) (status, complete, in_doubt);
     VerifyRekeyRequest: (share) (target, nonce);

@@ -345,6 +345,7 @@ impl From<SealError> for Error {
             SealError::Stale => (Code::Aborted, "SHARES_CHANGED"),
             SealError::NoSuchShares(_) => (Code::FailedPrecondition, "NO_SUCH_SHARES"),
             SealError::NoBackup => (Code::NotFound, "NO_BACKUP"),
+            SealError::Version(_) => (Code::FailedPrecondition, VersionTooLow::REASON),
             SealError::Rotation(_) => return Self::invalid_argument(error.to_string()),
             SealError::Missing(_)
             | SealError::Read(_)

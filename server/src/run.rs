@@ -53,7 +53,7 @@ use crate::{
     limits, monitor, periodic,
     pipeline::{ExternalWork, Pipeline},
     problems::Problems,
-    seal::{Attempts, SealJoinGate, Sealer, ShareRateLimiter, provider_from_config, rotation},
+    seal::{Attempts, ConfiguredSeals, SealJoinGate, Sealer, ShareRateLimiter, rotation},
     state::{
         ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State, StateObserver,
     },
@@ -70,6 +70,8 @@ const LEADERSHIP_TRANSFER_TIMEOUT: Duration =
 /// # Errors
 /// See [`RunError`].
 pub fn serve(paths: &[PathBuf]) -> Result<(), RunError> {
+    // Only test builds have failpoints.
+    let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
     let config = Config::load(paths, &Environment::from_process())?;
     let data = config.storage.temporary.clone();
     with_runtime(data, run(config, paths.to_vec(), None))
@@ -146,10 +148,10 @@ async fn run_logged(
     // The peer port starts before the pipeline that forwarded requests go to.
     let slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
     let receiver = ForwardReceiver(Arc::clone(&slot)).service();
-    let provider = config.seal.as_ref().map(provider_from_config);
+    let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
     let gate = SealJoinGate::new(
         Arc::clone(&keys),
-        provider.clone(),
+        Arc::clone(&seals),
         config.storage.join_token_required,
     );
     let node = Node::start(
@@ -184,13 +186,13 @@ async fn run_logged(
         Arc::clone(&keys),
         cluster_name.clone(),
         config.storage.retry_join.clone(),
-        provider.clone(),
+        Arc::clone(&seals),
     ));
-    sealer.check_stanza().map_err(RunError::Seal)?;
+    sealer.check_stanza().await.map_err(RunError::Seal)?;
     let share_rate = Arc::new(ShareRateLimiter::default());
     let audit = Arc::new(Audit::default());
     audit.configure(config.audit.clone()).await;
-    let attempts = Attempts::new(state.clone(), provider, Arc::clone(&share_rate));
+    let attempts = Attempts::new(state.clone(), seals, Arc::clone(&share_rate));
     let instance = Arc::new(Instance {
         state: state.clone(),
         sealer: Arc::clone(&sealer),
@@ -294,7 +296,7 @@ async fn run_logged(
     let stopped = stop.clone();
     tasks.spawn(async move {
         stopped
-            .run_until_cancelled(unsealer.auto_unseal(&seal_problems))
+            .run_until_cancelled(unsealer.maintain(&seal_problems))
             .await;
     });
     let joiner = Arc::clone(&sealer);

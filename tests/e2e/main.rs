@@ -65,6 +65,7 @@ mod reload;
 mod request_fields;
 mod requests;
 mod restart;
+mod seal_migration;
 mod sealed;
 mod secrecy;
 mod secrets;

@@ -19,13 +19,14 @@ use crate::{ensure, run, text};
 /// Covers the interval of the periodic key check on a busy machine.
 const NEXT_CHECK: Duration = Duration::from_secs(60);
 
-struct TransitServer {
+/// A server with the transit keys `unseal` and `unseal-new`.
+pub struct TransitServer {
     cluster: ServerCluster,
     token_file: PathBuf,
 }
 
 impl TransitServer {
-    async fn start(scenario: &Scenario) -> Outcome<Self> {
+    pub async fn start(scenario: &Scenario) -> Outcome<Self> {
         let options = ServerOptions {
             tls: false,
             ..ServerOptions::new(1)?
@@ -39,12 +40,13 @@ impl TransitServer {
             token_file: scenario.dir().join("transit.token"),
         };
         let policy = r#"
-            path "transit/encrypt/unseal" { capabilities = ["update"] }
-            path "transit/decrypt/unseal" { capabilities = ["update"] }"#;
+            path "transit/encrypt/unseal*" { capabilities = ["update"] }
+            path "transit/decrypt/unseal*" { capabilities = ["update"] }"#;
         server
             .post("sys/mounts/transit", json!({"type": "transit"}))
             .await?;
         server.post("transit/keys/unseal", json!({})).await?;
+        server.post("transit/keys/unseal-new", json!({})).await?;
         server
             .post("sys/policies/acl/unseal", json!({ "policy": policy }))
             .await?;
@@ -60,7 +62,7 @@ impl TransitServer {
     }
 
     /// Replaces the seal's token with a new one, and returns it.
-    async fn issue_token(&self, renewable: bool) -> Outcome<String> {
+    pub async fn issue_token(&self, renewable: bool) -> Outcome<String> {
         let request = json!({"policies": ["unseal"], "ttl": "1h", "renewable": renewable});
         let response = self.post("auth/token/create", request).await?;
         let token = response["auth"]["client_token"]
@@ -70,7 +72,7 @@ impl TransitServer {
         Ok(token.to_owned())
     }
 
-    async fn rotate(&self) -> Outcome<()> {
+    pub async fn rotate(&self) -> Outcome<()> {
         self.post("transit/keys/unseal/rotate", json!({}))
             .await
             .map(drop)
@@ -83,14 +85,19 @@ impl TransitServer {
             .map(drop)
     }
 
+    /// Returns the seal stanza for one of this server's keys.
+    pub fn stanza(&self, key: &str) -> Outcome<String> {
+        Ok(format!(
+            "seal \"transit\" {{\n  address = \"{}\"\n  token = \"file://{}\"\n  key_name = \"{key}\"\n}}\n",
+            self.cluster.node(0)?.url(),
+            self.token_file.display()
+        ))
+    }
+
     /// Starts an uninitialized node that uses this server as its seal.
     async fn spawn_node(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
         let mut options = ServerOptions::new(1)?;
-        options.top = format!(
-            "seal \"transit\" {{\n  address = \"{}\"\n  token = \"file://{}\"\n  key_name = \"unseal\"\n}}\n",
-            self.cluster.node(0)?.url(),
-            self.token_file.display()
-        );
+        options.top = self.stanza("unseal")?;
         ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await
     }
 }

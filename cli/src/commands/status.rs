@@ -94,7 +94,7 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         progress: status.progress,
         nonce: status.nonce.clone(),
         version: status.version.clone(),
-        migration: false,
+        migration: status.migration,
         recovery_seal: status.recovery_seal,
         storage_type: status.storage_type.clone(),
         cluster_name: status.cluster_name.clone(),
@@ -144,10 +144,13 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         rows.push(("Total Shares", status.shares.to_string()));
     }
     rows.push(("Threshold", status.threshold.to_string()));
-    if status.sealed && !status.recovery_seal {
+    if status.sealed && (status.migration || !status.recovery_seal) {
         let progress = format!("{}/{}", status.progress, status.threshold);
         rows.push(("Unseal Progress", progress));
         rows.push(("Unseal Nonce", or_na(&status.nonce)));
+    }
+    if status.migration {
+        rows.push(("Seal Migration in Progress", "true".to_owned()));
     }
     rows.push(("Version", or_na(&status.version)));
     rows.push(("Storage Type", or_na(&status.storage_type)));

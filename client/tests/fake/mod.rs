@@ -272,6 +272,7 @@ impl Fake {
             cluster_id: "an-id".into(),
             storage_type: "raft".into(),
             recovery_seal: false,
+            migration: false,
             join_error: String::new(),
             problems: Vec::new(),
             ha: Some(v1::HaStatus {

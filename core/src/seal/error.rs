@@ -2,6 +2,7 @@
 
 use crate::{
     barrier::{BarrierError, KeyringError},
+    cluster_version::VersionTooLow,
     state::ReadError,
 };
 
@@ -23,6 +24,9 @@ pub enum SealError {
     /// The automatic rotation settings are invalid.
     #[error("{0}")]
     Rotation(&'static str),
+    /// The cluster version does not allow the change yet.
+    #[error(transparent)]
+    Version(#[from] VersionTooLow),
     /// A required record is missing.
     #[error("required record {0} is missing")]
     Missing(&'static str),

@@ -1,5 +1,6 @@
-//! Key changes: rotating the barrier key, rekeying the root key, and how an unsealed node follows
-//! them. These functions only plan transactions; the server commits them and tracks rekey attempts.
+//! Key changes: rotating the barrier key, rekeying the root key, migrating the seal, and how an
+//! unsealed node follows them. These functions only plan transactions; the server commits them and
+//! tracks rekey attempts.
 //!
 //! **Invariant:** a node that holds the barrier key of any recent term can recover the current root
 //! key, and with it the keyring. Nothing can be decrypted without such a key or the root key.
@@ -7,6 +8,7 @@
 mod backup;
 mod error;
 mod follow;
+mod migrate;
 mod quorum;
 mod rekey;
 mod rotate;
@@ -16,6 +18,7 @@ mod stored;
 pub use backup::{delete_shares_backup, shares_backup};
 pub use error::SealError;
 pub use follow::{CurrentKeys, follow};
+pub use migrate::{NewSeal, check_can_migrate, migrate};
 pub use quorum::{ShareQuorum, shared_key};
 pub use rekey::{CandidateKey, has_shares, rekey};
 pub use rotate::{KeyStatus, key_status, rotate};

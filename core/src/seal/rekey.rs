@@ -164,17 +164,27 @@ pub fn rekey(
     }
     match candidate.kind {
         ShareKind::Recovery => txn.insert::<RecoveryKeys>(barrier, &(), key, random)?,
-        ShareKind::Root => {
-            let (_, keyring) = open_keyring(view)?;
-            txn.insert_plain::<Keyrings>(&(), &keyring.seal(key, random)?.into())?;
-            txn.insert::<RootKeys>(barrier, &(), key, random)?;
-            for term in root_key_copy_terms(view)? {
-                let storage_key = key_of::<RootKeysBefore>(&term);
-                let plaintext = RootKeys::encode(key);
-                let copy = barrier.seal_under(term, &storage_key, &plaintext, random)?;
-                txn.insert_plain::<RootKeysBefore>(&term, &copy.into())?;
-            }
-        }
+        ShareKind::Root => replace_root_key(view, &mut txn, key, random)?,
     }
     Ok(txn)
+}
+
+/// Adds the writes that make `key` the root key, in a form that unsealed nodes can follow.
+pub(super) fn replace_root_key(
+    view: &View<'_>,
+    txn: &mut Txn,
+    key: &RootKey,
+    random: &mut dyn Random,
+) -> Result<(), SealError> {
+    let barrier = view.barrier();
+    let (_, keyring) = open_keyring(view)?;
+    txn.insert_plain::<Keyrings>(&(), &keyring.seal(key, random)?.into())?;
+    txn.insert::<RootKeys>(barrier, &(), key, random)?;
+    for term in root_key_copy_terms(view)? {
+        let storage_key = key_of::<RootKeysBefore>(&term);
+        let plaintext = RootKeys::encode(key);
+        let copy = barrier.seal_under(term, &storage_key, &plaintext, random)?;
+        txn.insert_plain::<RootKeysBefore>(&term, &copy.into())?;
+    }
+    Ok(())
 }

@@ -12,12 +12,13 @@ use crate::{
     },
     state::{
         Keyrings, Policies, PolicyRecord, RecoveryKeys, RestoreMarks, RootKeys, RootKeysBefore,
-        SealConfig, SealConfigs, StoredRootKey, StoredRootKeys, Txn, View, range_of, read_plain,
+        SealConfig, SealConfigs, SharesBackup, SharesBackups, StoredRootKey, StoredRootKeys, Txn,
+        View, range_of, read_plain,
     },
     testing::{MemoryStore, TestRandom, cases},
     token::ShareKind,
     types::{
-        PolicyName, Secret, Ttl, UnixMillis,
+        ClusterVersion, PolicyName, Secret, Ttl, UnixMillis,
         limits::{
             ROTATION_INTERVAL_SECONDS_MIN, ROTATION_OPERATIONS_MAX, ROTATION_OPERATIONS_MIN,
             TERMS_FOLLOWED,
@@ -436,4 +437,84 @@ fn stored_root_key_decrypts_only_with_its_key() {
         assert!(open_stored(&key, &changed).is_err());
     }
     assert!(open_stored(&key, &[]).is_err());
+}
+
+impl TestCluster {
+    fn new_provider_seal(&mut self) -> NewSeal {
+        let root = RootKey::generate(&mut self.random);
+        let stored = StoredRootKey {
+            provider: "test".to_owned(),
+            key_id: String::new(),
+            sealed: root.expose().to_vec(),
+        };
+        NewSeal::Provider(root, stored)
+    }
+
+    fn migrate(&mut self, quorum: &ShareQuorum, seal: &NewSeal) -> Result<(), SealError> {
+        let view = View::new(&self.store, &self.active);
+        let txn = migrate(&view, quorum, seal, UnixMillis::new(4), &mut self.random)?;
+        self.commit(txn);
+        Ok(())
+    }
+
+    fn is_unsealed_by(&self, key: &[u8]) -> bool {
+        let sealed = read_plain::<Keyrings>(&self.store, &()).unwrap().unwrap();
+        Keyring::open(&RootKey::from_slice(key).unwrap(), &sealed).is_ok()
+    }
+}
+
+#[test]
+fn migrations_keep_the_shares_and_retire_the_old_seal() {
+    let mut cluster = TestCluster::new(1);
+    let lagging = cluster.follower(&cluster.active).unwrap();
+    let backup = SharesBackup {
+        nonce: "backup".to_owned(),
+        shares: Vec::new(),
+    };
+    let mut txn = Txn::default();
+    let (barrier, random) = (&cluster.active, &mut cluster.random);
+    txn.insert::<SharesBackups>(barrier, &ShareKind::Root, &backup, random)
+        .unwrap();
+    cluster.commit(txn);
+    let shared = shamir::combine(&cluster.shares[..3]).unwrap();
+    let mut previous = shared.expose().to_vec();
+    for to_provider in [true, true, false] {
+        cluster.write();
+        cluster.rotate();
+        let quorum = cluster.verify_quorum(&cluster.shares[..3]).unwrap();
+        let seal = match to_provider {
+            true => cluster.new_provider_seal(),
+            false => NewSeal::Shamir,
+        };
+        cluster.migrate(&quorum, &seal).unwrap();
+        let repeated = cluster.migrate(&quorum, &seal);
+        assert!(matches!(repeated, Err(SealError::Stale)));
+
+        let stored = read_plain::<StoredRootKeys>(&cluster.store, &()).unwrap();
+        assert_eq!(stored.is_some(), to_provider);
+        let current = stored.map_or_else(|| shared.expose().to_vec(), |stored| stored.sealed);
+        assert!(cluster.is_unsealed_by(&current) && !cluster.is_unsealed_by(&previous));
+        assert_eq!(cluster.is_unsealed_by(shared.expose()), !to_provider);
+        previous = current;
+        cluster.verify_quorum(&cluster.shares[2..]).unwrap();
+        cluster.assert_reads_all(&cluster.follower(&lagging).unwrap());
+        let view = View::new(&cluster.store, &cluster.active);
+        let has_backup = |kind| view.get::<SharesBackups>(&kind).unwrap().is_some();
+        assert_eq!(has_backup(ShareKind::Recovery), to_provider);
+        assert_eq!(has_backup(ShareKind::Root), !to_provider);
+    }
+}
+
+#[test]
+fn migration_needs_the_current_shares_and_cluster_version_2() {
+    let mut cluster = TestCluster::new(1);
+    let seal = cluster.new_provider_seal();
+    let quorum = cluster.verify_quorum(&cluster.shares[..3]).unwrap();
+    cluster.store.set_cluster_version(ClusterVersion::V1);
+    let result = cluster.migrate(&quorum, &seal);
+    assert!(matches!(result, Err(SealError::Version(_))));
+    cluster.store.set_cluster_version(ClusterVersion::V2);
+    cluster.rekey(3, 2);
+    let result = cluster.migrate(&quorum, &seal);
+    assert!(matches!(result, Err(SealError::Stale)));
 }

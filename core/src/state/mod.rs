@@ -37,8 +37,8 @@
 //! | 52 | [`TokenTunings`] | fixed | from the first tuning |
 //! | 53 | [`CleanupQueue`] | kind, hashes of the path or token | until cleanup is complete |
 //! | 56 | [`RootKeysBefore`] | barrier term | a fixed number of rotations |
-//! | 57 | [`StoredRootKeys`] | fixed | from init with auto-unseal |
-//! | 58 | [`RecoveryKeys`] | fixed | from init with auto-unseal |
+//! | 57 | [`StoredRootKeys`] | fixed | while the cluster uses auto-unseal |
+//! | 58 | [`RecoveryKeys`] | fixed | while the cluster uses auto-unseal |
 //! | 59 | [`SharesBackups`] | share kind | from a rekey with backup until deleted |
 //! | 60 | [`Events`] | revision | limited by age and total size |
 //! | 61 | [`EventMarks`] | revision | same as its segment of events |

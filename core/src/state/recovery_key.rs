@@ -3,7 +3,7 @@
 //! - Key: fixed.
 //! - Value (encrypted): the recovery key. It decrypts nothing, and is only compared with the key
 //!   reconstructed from submitted shares.
-//! - Lifetime: from init with auto-unseal. A `rekey` of the recovery shares replaces it.
+//! - Lifetime: while the cluster uses auto-unseal. A `rekey` of the recovery shares replaces it.
 
 use prost::Message;
 use tenure_proto::state as proto;

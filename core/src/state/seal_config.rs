@@ -2,7 +2,7 @@
 //!
 //! - Key: fixed.
 //! - Value (plaintext): sealed nodes report it.
-//! - Lifetime: from init. `rekey` replaces it.
+//! - Lifetime: from init. A rekey or a seal migration replaces it.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -21,7 +21,7 @@ pub struct SealConfig {
     pub shares: u8,
     /// Number of shares required to unseal.
     pub threshold: u8,
-    /// When the shares were generated.
+    /// When the shares were generated, or the seal was last migrated.
     pub created: UnixMillis,
 }
 

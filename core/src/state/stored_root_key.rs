@@ -3,7 +3,7 @@
 //! - Key: fixed.
 //! - Value: not encrypted by the barrier. A sealed node reads it, has the provider decrypt it, and
 //!   unseals itself.
-//! - Lifetime: from init with auto-unseal. Replaced when the provider's key changes.
+//! - Lifetime: while the cluster uses auto-unseal. Replaced when the provider's key changes.
 
 use prost::Message;
 use tenure_proto::state as proto;

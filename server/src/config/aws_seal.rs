@@ -3,10 +3,7 @@
 use tenure_backends::aws::AwsKeys;
 use tenure_edge::config::{ConfigError, Section, as_string};
 
-use super::{
-    keys,
-    seal::{KeySource, source},
-};
+use super::seal::{KeySource, source};
 
 /// `seal "awskms"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,10 +20,9 @@ pub struct AwsKmsSeal {
 }
 
 pub(super) fn read(
-    section: Section,
+    mut section: Section,
     warnings: &mut Vec<String>,
 ) -> Result<AwsKmsSeal, ConfigError> {
-    let mut section = section.with(&keys::SEAL_AWSKMS);
     let region = section.parse("region", as_string)?;
     let key_id = section.parse("kms_key_id", as_string)?;
     let endpoint = section.parse("endpoint", as_string)?;

@@ -33,7 +33,7 @@ pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
 pub use listener::{Listener, UnauthenticatedAccess};
 pub use registration::PodRegistration;
-pub use seal::{KeySource, SealStanza, StaticSeal, TransitSeal};
+pub use seal::{KeySource, SealStanza, SealStanzas, StaticSeal, TransitSeal};
 pub use settings::{Config, TelemetryConfig};
 pub use snapshots::{S3Storage, SnapshotSchedule, SnapshotStorage};
 pub use storage::{RaftTiming, RetryJoin, StorageConfig, TemporaryData};
@@ -108,7 +108,7 @@ impl Config {
             cluster_name: Some("tenure-dev".to_owned()),
             default_lease_ttl: defaults::DEFAULT_LEASE_TTL,
             max_lease_ttl: defaults::MAX_LEASE_TTL,
-            seal: None,
+            seal: SealStanzas::default(),
             log: options.log,
             telemetry: TelemetryConfig::default(),
             audit: AuditConfig::default(),

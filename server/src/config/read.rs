@@ -13,7 +13,7 @@ use tenure_edge::config::{
 
 use super::storage::{self, StorageDraft};
 use super::{
-    AuditConfig, AuditDevice, Config, Listener, SealStanza, SnapshotSchedule, TelemetryConfig,
+    AuditConfig, AuditDevice, Config, Listener, SealStanzas, SnapshotSchedule, TelemetryConfig,
     audit, defaults, keys, listener, registration, seal, snapshots,
 };
 
@@ -31,7 +31,7 @@ pub(super) struct Draft {
     pub log_level: Option<Configured<LogLevel>>,
     pub log_format: Option<Configured<LogFormat>>,
     pub prometheus_address: Option<Configured<SocketAddr>>,
-    pub seal: Option<SealStanza>,
+    pub seal: SealStanzas,
     pub audits: Vec<AuditDevice>,
     pub api_audit_creation: Option<Configured<bool>>,
     pub audit_prefixing: Option<Configured<bool>>,
@@ -66,7 +66,8 @@ impl Draft {
         overwrite(&mut self.log_level, later.log_level);
         overwrite(&mut self.log_format, later.log_format);
         overwrite(&mut self.prometheus_address, later.prometheus_address);
-        overwrite(&mut self.seal, later.seal);
+        overwrite(&mut self.seal.enabled, later.seal.enabled);
+        overwrite(&mut self.seal.disabled, later.seal.disabled);
         self.audits.extend(later.audits);
         overwrite(&mut self.api_audit_creation, later.api_audit_creation);
         overwrite(&mut self.audit_prefixing, later.audit_prefixing);
@@ -152,7 +153,7 @@ impl Draft {
         for (key, is_set) in [
             ("listener", !self.listeners.is_empty()),
             ("storage", self.storage.is_some()),
-            ("seal", self.seal.is_some()),
+            ("seal", self.seal != SealStanzas::default()),
             ("api_addr", self.api_addr.is_some()),
             ("cluster_addr", self.cluster_addr.is_some()),
         ] {
@@ -343,19 +344,7 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
         }
         draft.storage = Some(storage::read(&kind, section, &mut draft.warnings)?);
     }
-    for (kind, section) in top.stanzas("seal", true)? {
-        // `seal "shamir"` is the same as having no seal stanza.
-        if kind == "shamir" {
-            section
-                .with(&keys::SEAL_SHAMIR)
-                .finish(&mut draft.warnings)?;
-            continue;
-        }
-        if draft.seal.is_some() {
-            return Err(section.error("type", "only one seal stanza is allowed"));
-        }
-        draft.seal = Some(seal::read(&kind, section, &mut draft.warnings)?);
-    }
+    draft.seal = seal::read(top.stanzas("seal", true)?, &mut draft.warnings)?;
     for (kind, section) in top.stanzas("audit", true)? {
         let device = audit::read(&kind, section, &mut draft.warnings)?;
         draft.audits.push(device);

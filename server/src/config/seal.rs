@@ -14,6 +14,15 @@ use super::{aws_seal, aws_seal::AwsKmsSeal, keys};
 /// The key size of `seal "static"`.
 const KEY_BYTES: usize = 32;
 
+/// The `seal` stanzas of a configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SealStanzas {
+    /// The auto-unseal provider. If `None`, the node is unsealed with key shares.
+    pub enabled: Option<SealStanza>,
+    /// The stanza with `disabled = true`: the provider that the cluster migrates from.
+    pub disabled: Option<SealStanza>,
+}
+
 /// A `seal` stanza.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SealStanza {
@@ -154,25 +163,64 @@ pub(super) fn source(value: &Value) -> Result<KeySource, String> {
     as_string(value).map(KeySource::parse)
 }
 
-/// Reads a `seal` stanza of the given type.
+/// Reads the `seal` stanzas of one file, given with their types.
 pub(super) fn read(
-    kind: &str,
-    section: Section,
+    sections: impl IntoIterator<Item = (String, Section)>,
     warnings: &mut Vec<String>,
-) -> Result<SealStanza, ConfigError> {
-    match kind {
-        "static" => read_static(section, warnings).map(SealStanza::Static),
-        "transit" => read_transit(section, warnings).map(SealStanza::Transit),
-        "awskms" => aws_seal::read(section, warnings).map(SealStanza::AwsKms),
-        _ => Err(section.error(
-            "type",
-            "only seal \"static\", seal \"transit\" and seal \"awskms\" are supported",
-        )),
+) -> Result<SealStanzas, ConfigError> {
+    let (mut stanzas, mut no_new_seal) = (SealStanzas::default(), None);
+    for (kind, section) in sections {
+        let table = match kind.as_str() {
+            "shamir" => &keys::SEAL_SHAMIR,
+            "static" => &keys::SEAL_STATIC,
+            "transit" => &keys::SEAL_TRANSIT,
+            "awskms" => &keys::SEAL_AWSKMS,
+            _ => {
+                let problem =
+                    "only seal \"static\", seal \"transit\" and seal \"awskms\" are supported";
+                return Err(section.error("type", problem));
+            }
+        };
+        let mut section = section.with(table);
+        let is_disabled = section.flag("disabled")?;
+        // `seal "shamir"` is the same as having no seal stanza.
+        if kind == "shamir" {
+            if is_disabled {
+                let problem = "needs the stanza of the new seal in the same file";
+                no_new_seal = Some(section.error("disabled", problem));
+            }
+            section.finish(warnings)?;
+            continue;
+        }
+        let (slot, problem) = match is_disabled {
+            true => (
+                &mut stanzas.disabled,
+                "only one seal stanza can be disabled",
+            ),
+            false => (
+                &mut stanzas.enabled,
+                "only one seal stanza is allowed; to migrate, set disabled = true in the old one",
+            ),
+        };
+        if slot.is_some() {
+            return Err(section.error("type", problem));
+        }
+        *slot = Some(match kind.as_str() {
+            "static" => SealStanza::Static(read_static(section, warnings)?),
+            "transit" => SealStanza::Transit(read_transit(section, warnings)?),
+            _ => SealStanza::AwsKms(aws_seal::read(section, warnings)?),
+        });
+    }
+    match no_new_seal {
+        Some(error) if stanzas.enabled.is_none() => Err(error),
+        _ => Ok(stanzas),
     }
 }
 
-fn read_static(section: Section, warnings: &mut Vec<String>) -> Result<StaticSeal, ConfigError> {
-    let mut section = section.with(&keys::SEAL_STATIC);
+fn read_static(
+    mut section: Section,
+    warnings: &mut Vec<String>,
+) -> Result<StaticSeal, ConfigError> {
     let current_key_id = section.parse("current_key_id", as_string)?;
     let current_key = section.parse("current_key", source)?;
     let previous_id = section.parse("previous_key_id", as_string)?;
@@ -220,8 +268,10 @@ fn segment(value: &Value) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-fn read_transit(section: Section, warnings: &mut Vec<String>) -> Result<TransitSeal, ConfigError> {
-    let mut section = section.with(&keys::SEAL_TRANSIT);
+fn read_transit(
+    mut section: Section,
+    warnings: &mut Vec<String>,
+) -> Result<TransitSeal, ConfigError> {
     let path = |v: &Value| as_string(v).map(PathBuf::from);
     let address = section.parse("address", |v| ApiUrl::parse(&as_string(v)?))?;
     let token = section.parse("token", source)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tenure_edge::config::{ApiUrl, HostPort, LogConfig};
 
-use super::{AuditConfig, Listener, PodRegistration, SealStanza, SnapshotSchedule, StorageConfig};
+use super::{AuditConfig, Listener, PodRegistration, SealStanzas, SnapshotSchedule, StorageConfig};
 
 /// A node's validated configuration.
 #[derive(Clone, Debug)]
@@ -29,8 +29,8 @@ pub struct Config {
     pub default_lease_ttl: Duration,
     /// `max_lease_ttl`: the maximum TTL of tokens and leases.
     pub max_lease_ttl: Duration,
-    /// The `seal` stanza, for auto-unseal. If `None`, the node is unsealed with key shares.
-    pub seal: Option<SealStanza>,
+    /// The `seal` stanzas, for auto-unseal and seal migration.
+    pub seal: SealStanzas,
     /// `log_level` and `log_format`.
     pub log: LogConfig,
     /// The `telemetry` stanza.

@@ -580,6 +580,35 @@ fn inmem_storage_uses_temporary_directory() {
 }
 
 #[test]
+fn one_seal_stanza_can_be_disabled() {
+    let seal = |disabled: bool| {
+        format!(
+            "seal \"awskms\" {{\n kms_key_id = \"{disabled}\"\n disabled = \"{disabled}\"\n}}\n"
+        )
+    };
+    let (old, new) = (seal(true), seal(false));
+    let (old, new) = (old.as_str(), new.as_str());
+    let shamir = "seal \"shamir\" {\n disabled = true\n}\n";
+    let read = |stanzas: &[&str]| load(&format!("{FULL}{}", stanzas.concat())).map(|c| c.seal);
+    let both = read(&[old, new]).unwrap();
+    assert!(both.enabled.is_some() && both.disabled.is_some());
+    assert_eq!(read(&[shamir, new]).unwrap().enabled, both.enabled);
+    let to_shamir = read(&[old]).unwrap();
+    assert_eq!(
+        (to_shamir.enabled, to_shamir.disabled),
+        (None, both.disabled)
+    );
+    for (stanzas, problem) in [
+        ([new, new], "set disabled = true in the old one"),
+        ([old, old], "only one seal stanza can be disabled"),
+        ([shamir, old], "needs the stanza of the new seal"),
+    ] {
+        let error = read(&stanzas).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
 fn seal_secrets_are_read_from_each_source() {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, bytes: &[u8]| {
@@ -593,7 +622,12 @@ fn seal_secrets_are_read_from_each_source() {
             "seal \"static\" {{\n current_key_id = \"a\"\n current_key = \"{source}\"\n \
              previous_key_id = \"b\"\n previous_key = \"env://NO_SUCH_VARIABLE\"\n}}\n"
         );
-        match load(&format!("{FULL}{stanza}")).unwrap().seal.unwrap() {
+        match load(&format!("{FULL}{stanza}"))
+            .unwrap()
+            .seal
+            .enabled
+            .unwrap()
+        {
             SealStanza::Static(stanza) => stanza,
             _ => panic!("unexpected seal type"),
         }
@@ -625,7 +659,7 @@ fn seal_secrets_are_read_from_each_source() {
                    \"k\"\n mount_path = \"a/transit/\"\n disable_renewal = \"true\"\n tls_skip_verify = \"false\"\n}\n";
     let config = load(&format!("{FULL}{transit}")).unwrap();
     assert!(!format!("{config:?}").contains("canary"));
-    match config.seal.unwrap() {
+    match config.seal.enabled.unwrap() {
         SealStanza::Transit(stanza) => {
             assert_eq!(stanza.mount_path, "a/transit");
             assert!(stanza.disable_renewal && stanza.address.is_tls());

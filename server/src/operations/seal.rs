@@ -78,6 +78,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         remote: Option<SocketAddr>,
     ) -> Result<v1::UnsealResponse, Error> {
         let (share, reset) = (Secret::new(std::mem::take(&mut self.share)), self.reset);
+        let migrate = self.migrate;
         if share.expose().len() > SHARE_BYTES_MAX {
             return Err(Error::invalid_argument("share: too long to be a key share"));
         }
@@ -90,7 +91,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         // wait at once. A call that changes nothing is not counted, and invalid shares cannot delay
         // the holders of valid ones.
         let is_holder = !reset && instance.sealer.knows_share(&share);
-        if instance.sealer.accepts_shares() {
+        if instance.sealer.accepts_shares(migrate) {
             instance.share_rate.spend(&remote, is_holder)?;
         }
         let turn = instance
@@ -106,7 +107,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
             if reset {
                 sealer.reset(source_address).await
             } else {
-                sealer.unseal(share, source_address).await
+                sealer.unseal(share, source_address, migrate).await
             }
         });
         let status = task
@@ -144,8 +145,9 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
     let problems = instance.problems.all();
     v1::SealStatus {
         problems: problems.into_iter().map(problem).collect(),
-        r#type: status.provider.unwrap_or("shamir").to_owned(),
         recovery_seal: status.provider.is_some(),
+        r#type: status.provider.unwrap_or_else(|| "shamir".to_owned()),
+        migration: status.migration,
         initialized: status.initialized,
         sealed: status.sealed,
         shares: status.shares.into(),

@@ -66,7 +66,7 @@ pub(super) async fn set_up(
     let initialized = sealer.init_with(plan, root).await.map_err(to_run_error)?;
     for share in &initialized.shares {
         sealer
-            .unseal(share.clone(), None)
+            .unseal(share.clone(), None, false)
             .await
             .map_err(to_run_error)?;
     }

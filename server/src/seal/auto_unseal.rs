@@ -3,74 +3,28 @@
 
 use std::time::Duration;
 
-use tenure_core::{
-    barrier::RootKey,
-    random,
-    state::{StoredRootKey, StoredRootKeys, read_plain},
-};
+use tenure_core::random;
 use tenure_raft::reads::Consistency;
 use tokio::time::{Instant, sleep};
-use tonic::Code;
 
 use super::{
     CATCH_UP_WAIT, Sealer,
-    provider::{ProviderError, SealProvider},
+    configured::SealMatch,
+    provider::{SealProvider, decrypt_stored_key},
 };
 use crate::{
     error::Error,
     limits::{AUTO_UNSEAL_AFTER_SEAL_MS, SEAL_RETRY_MS_MAX, SEAL_RETRY_MS_MIN},
     problems::Problems,
     random::SystemRandom,
-    state::StateView,
 };
 
 /// Interval at which the node's seal and leadership state is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which an uninitialized node checks whether it has joined a cluster.
 const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Converts a provider error into an API error.
-pub fn provider_failed(error: ProviderError) -> Error {
-    Error::new(Code::Unavailable, "SEAL_PROVIDER", error.to_string())
-}
-
-/// Decrypts the stored root key with a provider.
-///
-/// # Errors
-/// The key was encrypted by another type of provider, or decryption fails.
-pub async fn decrypt_stored_key(
-    provider: &dyn SealProvider,
-    stored: &StoredRootKey,
-) -> Result<RootKey, Error> {
-    if stored.provider == provider.kind() {
-        return provider.decrypt_key(stored).await.map_err(provider_failed);
-    }
-    let message = provider_mismatch(&stored.provider, provider.kind());
-    Err(Error::new(Code::FailedPrecondition, "OTHER_SEAL", message))
-}
-
-/// Encrypts the root key with a provider, and verifies that it decrypts again, because the result
-/// may become the only copy.
-///
-/// # Errors
-/// The provider fails, or decrypts to a different key.
-pub async fn encrypt_and_verify(
-    provider: &dyn SealProvider,
-    root: &RootKey,
-) -> Result<StoredRootKey, Error> {
-    let stored = provider.encrypt_key(root).await.map_err(provider_failed)?;
-    let decrypted = decrypt_stored_key(provider, &stored).await?;
-    if decrypted == *root {
-        return Ok(stored);
-    }
-    let message =
-        "the seal provider verification failed: the decrypted root key does not match the original";
-    Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message))
-}
-
-fn provider_mismatch(cluster_seal: &str, node_seal: &str) -> String {
-    format!("the cluster uses seal {cluster_seal:?}, but the configuration has seal {node_seal:?}")
-}
+/// How long a node whose stanza does not match its state tries to catch up before it exits.
+const STANZA_CATCH_UP_WAIT: Duration = Duration::from_secs(10);
 
 /// Exponential backoff with jitter, so that nodes that start together do not retry together.
 pub(super) struct Backoff(u64);
@@ -92,41 +46,49 @@ impl Backoff {
 }
 
 impl Sealer {
-    /// Checks that the `seal` stanza matches the seal of this node's cluster.
+    /// Checks that the `seal` stanzas match the seal of this node's cluster, or migrate from it.
     ///
     /// # Errors
-    /// A message for the operator, if they differ or the state cannot be read.
-    pub fn check_stanza(&self) -> Result<(), String> {
-        if !self.node.is_initialized() {
+    /// A message for the operator, if they do not or the state cannot be read.
+    pub async fn check_stanza(&self) -> Result<(), String> {
+        let deadline = Instant::now() + STANZA_CATCH_UP_WAIT;
+        let mut is_current = false;
+        loop {
+            match self.seal_match().map_err(|error| error.message) {
+                Ok(SealMatch::Same) if self.seals.disabled.is_some() => {
+                    tracing::warn!("no seal migration is pending; remove the disabled seal stanza");
+                }
+                Ok(SealMatch::Same) => {}
+                Ok(SealMatch::Migration) => tracing::warn!(
+                    "this node is configured for a seal migration; unless the cluster has \
+                     completed it, unseal the node with `tenure operator unseal -migrate`"
+                ),
+                Ok(SealMatch::Mismatch(message)) | Err(message) => {
+                    if is_current || Instant::now() >= deadline {
+                        return Err(message);
+                    }
+                    // The seal may have been migrated while this node was down.
+                    sleep(JOIN_POLL_INTERVAL).await;
+                    is_current = self.node.is_current(deadline).await;
+                    continue;
+                }
+            }
             return Ok(());
         }
-        let stored = self.stored_root_key().map_err(|error| error.message)?;
-        let config = self.config().map_err(|error| error.message)?;
-        match (stored, &self.provider) {
-            (Some(stored), Some(provider)) if stored.provider != provider.kind() => {
-                Err(provider_mismatch(&stored.provider, provider.kind()))
-            }
-            (Some(stored), None) => Err(format!(
-                "the cluster uses seal {:?}, but the configuration has no seal stanza",
-                stored.provider
-            )),
-            (None, Some(provider)) if config.is_some() => Err(format!(
-                "the cluster is unsealed with key shares, but the configuration has seal {:?}",
-                provider.kind()
-            )),
-            _ => Ok(()),
-        }
     }
 
-    fn stored_root_key(&self) -> Result<Option<StoredRootKey>, Error> {
-        let state = StateView(self.node.view()?);
-        Ok(read_plain::<StoredRootKeys>(&state, &())?)
+    /// Runs the seal's background work for the life of the process: seal migration and, with a
+    /// provider, auto-unseal, credential renewal and rewrapping.
+    pub async fn maintain(&self, problems: &Problems) {
+        tokio::join!(
+            self.auto_unseal(problems),
+            self.watch_migration(problems),
+            self.renew_old_seal(),
+        );
     }
 
-    /// Unseals this node whenever it is sealed, renews the provider's credentials and rewraps the
-    /// root key, for the life of the process. Returns at once if there is no provider.
-    pub async fn auto_unseal(&self, problems: &Problems) {
-        let Some(provider) = self.provider.as_deref() else {
+    async fn auto_unseal(&self, problems: &Problems) {
+        let Some(provider) = self.seals.provider.as_deref() else {
             return;
         };
         tokio::join!(
@@ -134,6 +96,23 @@ impl Sealer {
             self.rewrap_periodically(provider, problems),
             renew_credentials(provider),
         );
+    }
+
+    /// Renews the disabled provider's credentials for as long as a migration needs them.
+    async fn renew_old_seal(&self) {
+        let Some(provider) = self.seals.disabled.as_deref() else {
+            return;
+        };
+        let migrated = async {
+            while !matches!(self.seal_match(), Ok(SealMatch::Same)) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = migrated => {}
+            () = renew_credentials(provider) => {}
+        }
     }
 
     async fn unseal_when_sealed(&self, provider: &dyn SealProvider) {
@@ -161,28 +140,33 @@ impl Sealer {
         }
     }
 
-    /// Unseals the node. Returns `false` if it does not belong to a cluster yet.
+    /// Unseals the node. Returns `false` if it does not belong to a cluster yet, or waits for a
+    /// seal migration.
     async fn unseal_with_provider(&self, provider: &dyn SealProvider) -> Result<bool, Error> {
+        // If the old seal has the same type, only decrypting shows which of the two is in effect.
+        let old_kind = self.seals.disabled.as_ref().map(|old| old.kind());
+        if old_kind != Some(provider.kind()) && self.seal_match()? == SealMatch::Migration {
+            return Ok(false);
+        }
         // Do not run during init, which briefly marks the store as unsealed.
-        let _guard = self.attempt.lock().await;
-        if !self.node.is_initialized() {
+        let mut attempt = self.attempt.lock().await;
+        if !self.node.is_initialized() || !self.keys.is_sealed() {
             return Ok(false);
         }
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let _ = self.node.read(Consistency::Quorum, deadline).await;
-        let Some(stored) = self.stored_root_key()? else {
-            // Either the key has not been replicated yet, or the cluster has no provider.
-            return match self.config()? {
-                None => Ok(false),
-                Some(_) => Err(Error::new(
-                    Code::FailedPrecondition,
-                    "OTHER_SEAL",
-                    "the cluster is unsealed with key shares; remove the seal stanza",
-                )),
-            };
+        let Some(info) = self.seal_info()? else {
+            return Ok(false);
         };
-        let root = decrypt_stored_key(provider, &stored).await?;
+        let Some(stored) = &info.stored else {
+            return Ok(false);
+        };
+        let root = decrypt_stored_key(provider, stored).await?;
+        self.seals.set_confirmed(&info);
+        *self.approval() = None;
         self.unseal_with_root_key(&root).await?;
+        attempt.clear();
+        self.publish_progress(&attempt);
         Ok(true)
     }
 }
@@ -209,7 +193,10 @@ async fn renew_credentials(provider: &dyn SealProvider) {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use tenure_core::{barrier::RootKey, state::StoredRootKey};
+
     use super::*;
+    use crate::seal::provider::ProviderError;
 
     /// Fails every renewal and counts the attempts.
     #[derive(Default)]

@@ -29,7 +29,11 @@ use tenure_raft::{
 use tokio::{sync::watch, time::Instant};
 use tonic::Status;
 
-use super::{Keys, Unsealed, auto_unseal::decrypt_stored_key, provider::SealProvider};
+use super::{
+    Keys, Unsealed,
+    configured::ConfiguredSeals,
+    provider::{SealProvider, decrypt_stored_key},
+};
 use crate::random::SystemRandom;
 
 /// How long a provider-encrypted random key is reused, so that unauthenticated clients cannot flood
@@ -54,7 +58,7 @@ fn decode_challenge(challenge: &[u8]) -> Option<JoinChallenge> {
 /// The cluster's side of the join exchange.
 pub struct SealJoinGate {
     keys: Arc<Keys>,
-    provider: Option<Arc<dyn SealProvider>>,
+    seals: Arc<ConfiguredSeals>,
     join_token_required: bool,
     /// The most recent request to the provider.
     last_request: Mutex<Option<ProviderRequest>>,
@@ -120,21 +124,17 @@ fn sealed() -> Status {
 impl SealJoinGate {
     /// Creates a gate that uses these keys. If `join_token_required` is set, it rejects every
     /// challenge.
-    pub fn new(
-        keys: Arc<Keys>,
-        provider: Option<Arc<dyn SealProvider>>,
-        join_token_required: bool,
-    ) -> Self {
+    pub fn new(keys: Arc<Keys>, seals: Arc<ConfiguredSeals>, join_token_required: bool) -> Self {
         Self {
             keys,
-            provider,
+            seals,
             join_token_required,
             last_request: Mutex::default(),
         }
     }
 
     async fn provider_key(&self) -> Result<ProviderKey, Status> {
-        let provider = self.provider.as_ref();
+        let provider = self.seals.provider.as_ref();
         let provider =
             provider.ok_or_else(|| Status::internal("this node has no seal provider"))?;
         let mut request = {
@@ -186,7 +186,13 @@ impl JoinGate for SealJoinGate {
         let failed = |_| Status::internal("failed to create the join challenge");
         let keys = self.keys.get().ok_or_else(sealed)?;
         let expires = UnixMillis::new(now_ms.saturating_add(CHALLENGE_WINDOW_MS));
-        let challenge = if keys.seal_info.has_provider {
+        let challenge = if keys.seal_info.stored.is_some() {
+            if !self.seals.is_confirmed(&keys.seal_info) {
+                return Err(Status::unavailable(
+                    "this member is not configured with the cluster's seal, as during a seal \
+                     migration; retry later, or use a join token",
+                ));
+            }
             let random = self.provider_key().await?;
             let join = JoinKey::derive(&random.key).map_err(failed)?;
             let random_key = keys.join.wrap_key(&random.key, expires, &mut SystemRandom);
@@ -451,7 +457,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unauthenticated_clients_cannot_flood_the_provider() {
         let provider = Arc::new(SlowProvider::default());
-        let gate = SealJoinGate::new(Arc::default(), Some(provider.clone()), false);
+        let seals = Arc::new(ConfiguredSeals::with_provider(provider.clone()));
+        let gate = SealJoinGate::new(Arc::default(), seals, false);
         let calls = || provider.calls.load(Ordering::SeqCst);
         let flood = async || {
             let abandoned = tokio::time::timeout(Duration::from_millis(1), gate.provider_key());

@@ -25,8 +25,8 @@ use tonic::Code;
 
 use super::{
     Sealer,
-    auto_unseal::encrypt_and_verify,
     pgp::{self, PgpKey},
+    provider::encrypt_and_verify,
 };
 use crate::{
     error::Error,
@@ -167,16 +167,16 @@ impl Sealer {
         plan: InitPlan,
         root_token: Option<TokenId>,
     ) -> Result<InitKeys, Error> {
-        let (shares, threshold) = plan.validate(self.provider.is_some())?;
+        let (shares, threshold) = plan.validate(self.seals.provider.is_some())?;
         let _guard = self.attempt.lock().await;
         if self.share_config()?.is_some() {
             return Err(already_initialized());
         }
-        let has_provider = self.provider.is_some();
+        let has_provider = self.seals.provider.is_some();
         let split = plan.parse_pgp_keys(shares, threshold, has_provider).await?;
         // The provider is called first: a node that has bootstrapped can never join another cluster.
         let root = RootKey::generate(&mut SystemRandom);
-        let stored = match &self.provider {
+        let stored = match &self.seals.provider {
             Some(provider) => Some(encrypt_and_verify(provider.as_ref(), &root).await?),
             None => None,
         };

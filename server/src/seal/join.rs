@@ -139,7 +139,7 @@ impl Sealer {
         let challenge = challenge.map_err(|error| Error::from(&error))?;
         let requirement = JoinRequirement::from_challenge(&challenge)
             .ok_or_else(|| Error::internal(UNREADABLE_CHALLENGE))?;
-        let (shares, threshold, digests) = match (requirement, &self.provider) {
+        let (shares, threshold, digests) = match (requirement, &self.seals.provider) {
             (JoinRequirement::Shares(shares, threshold, digests), None) => {
                 (shares, threshold, digests)
             }

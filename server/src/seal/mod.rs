@@ -8,9 +8,11 @@
 mod attempt;
 mod attempts;
 mod auto_unseal;
+mod configured;
 mod gate;
 mod init;
 mod join;
+mod migration;
 mod open;
 mod pgp;
 mod provider;
@@ -35,16 +37,16 @@ use tenure_raft::node::{Node, Quorum};
 use tokio::{sync::Semaphore, task::AbortHandle};
 use tonic::Code;
 
-use self::attempt::UnsealAttempt;
+use self::{attempt::UnsealAttempt, configured::SealMatch, migration::MigrationApproval};
 pub use self::{
     attempts::{
         Attempts, GenerateRootStatus, GenerateRootUpdate, RekeyPlan, RekeyStatus, RekeyUpdate,
         VerificationStatus,
     },
+    configured::ConfiguredSeals,
     gate::SealJoinGate,
     init::{InitKeys, InitPlan},
     join::resolve_peer_addresses,
-    provider::{SealProvider, provider_from_config},
     share_rate::{ShareRateLimiter, parse_client_ip},
 };
 use crate::{
@@ -68,8 +70,9 @@ pub struct Sealer {
     keys: Arc<Keys>,
     cluster_name: String,
     retry_join: Vec<RetryJoin>,
-    /// The auto-unseal provider, if one is configured.
-    provider: Option<Arc<dyn SealProvider>>,
+    seals: Arc<ConfiguredSeals>,
+    /// Set if this node was unsealed with `migrate`, until the migration is committed.
+    approval: Mutex<Option<MigrationApproval>>,
     /// The submitted shares. The lock also serializes init, unseal and reset. It is not held while
     /// unverified shares are tried.
     attempt: tokio::sync::Mutex<UnsealAttempt>,
@@ -122,7 +125,9 @@ pub struct SealStatus {
     /// The cluster's ID. Empty while sealed.
     pub cluster_id: String,
     /// The auto-unseal provider's type, if any. With a provider, the shares are recovery shares.
-    pub provider: Option<&'static str>,
+    pub provider: Option<String>,
+    /// Whether this node is configured to migrate to a seal that the cluster does not use yet.
+    pub migration: bool,
     /// Why the cluster rejected this node's join. Empty once it has joined.
     pub join_error: String,
     /// The leadership status, once the node belongs to a cluster.
@@ -158,14 +163,15 @@ impl Sealer {
         keys: Arc<Keys>,
         cluster_name: String,
         retry_join: Vec<RetryJoin>,
-        provider: Option<Arc<dyn SealProvider>>,
+        seals: Arc<ConfiguredSeals>,
     ) -> Self {
         Self {
             node,
             keys,
             cluster_name,
             retry_join,
-            provider,
+            seals,
+            approval: Mutex::default(),
             attempt: tokio::sync::Mutex::default(),
             progress_view: Mutex::default(),
             join_target: Mutex::default(),
@@ -182,6 +188,14 @@ impl Sealer {
         }
         let state = StateView(self.node.view()?);
         Ok(read_plain::<SealConfigs>(&state, &())?)
+    }
+
+    /// Returns the cluster's seal from this node's state, if it is initialized.
+    fn seal_info(&self) -> Result<Option<SealInfo>, Error> {
+        if !self.node.is_initialized() {
+            return Ok(None);
+        }
+        Ok(SealInfo::from_state(&StateView(self.node.view()?))?)
     }
 
     fn join_target(&self) -> Option<JoinTarget> {
@@ -215,7 +229,14 @@ impl Sealer {
             true => expiration_hold(&StateView(self.node.view()?))?.is_some(),
             false => false,
         };
-        let has_data = self.config()?.is_some();
+        let info = self.seal_info()?;
+        let has_data = info.is_some();
+        let migration =
+            (info.as_ref()).is_some_and(|info| self.seals.compare(info) == SealMatch::Migration);
+        let provider = match info {
+            Some(info) => info.stored.map(|stored| stored.provider),
+            None => (self.seals.provider.as_ref()).map(|provider| provider.kind().to_owned()),
+        };
         let ha = self.node.status().map(|status| {
             let leader = status.members.iter().find(|member| member.leader);
             HaStatus {
@@ -246,7 +267,8 @@ impl Sealer {
                 self.cluster_name.clone()
             },
             cluster_id: if sealed { String::new() } else { id },
-            provider: self.provider.as_ref().map(|provider| provider.kind()),
+            provider,
+            migration,
             join_error: progress_view.join_error,
             ha,
         })

@@ -11,7 +11,8 @@ use tenure_core::{
         Keyring, KeyringError, RootKey,
         shamir::{self, Share},
     },
-    state::{Keyrings, read_plain},
+    seal::shared_key,
+    state::{Keyrings, View, read_plain},
 };
 use tenure_raft::{
     node::{ChallengeSolver, JoinCredential, JoinError, Node, Quorum},
@@ -24,8 +25,8 @@ use tokio::{
 use tonic::Code;
 
 use super::{
-    CATCH_UP_WAIT, Keys, SealInfo, Sealer, Unsealed, gate::SharesSolver, seal,
-    unseal::CLUSTER_WAIT, wrong_shares,
+    CATCH_UP_WAIT, Keys, SealInfo, Sealer, Unsealed, gate::SharesSolver,
+    migration::MigrationApproval, seal, unseal::CLUSTER_WAIT, wrong_shares,
 };
 use crate::{error::Error, state::StateView};
 
@@ -43,14 +44,21 @@ pub(super) struct VerifiedRootKey {
     root: RootKey,
     /// Whether the state that it was verified against was known to be current.
     is_current: bool,
+    /// The key that the shares reconstruct. It is the recovery key when migrating from a provider.
+    shared: RootKey,
+    approval: Option<MigrationApproval>,
 }
 
 impl Sealer {
     /// Reconstructs the root key from shares and verifies it. This may wait for a leader, a join
     /// and the keyring. It does not unseal the node, so it can run without blocking other requests.
-    pub(super) async fn verify_shares(&self, shares: &[Share]) -> Result<VerifiedRootKey, Error> {
+    pub(super) async fn verify_shares(
+        &self,
+        shares: &[Share],
+        migrate: bool,
+    ) -> Result<VerifiedRootKey, Error> {
         let combined = shamir::combine(shares).map_err(|_| wrong_shares())?;
-        let root = RootKey::from_slice(combined.expose()).ok_or_else(wrong_shares)?;
+        let shared = RootKey::from_slice(combined.expose()).ok_or_else(wrong_shares)?;
         let mut is_current = true;
         if self.node.is_initialized() {
             // Verify against the current keyring, if a leader is reachable.
@@ -59,20 +67,34 @@ impl Sealer {
             // A node that is still catching up may hold the keyring from before a rekey.
             if !is_current
                 && self.node.quorum() == Quorum::Held
-                && self.decrypt_keyring(&root).is_err()
+                && self.decrypt_keyring(&shared).is_err()
             {
                 self.catch_up_after_join().await?;
                 is_current = true;
             }
         } else {
             let join_target = self.join_target().ok_or_else(Error::not_initialized)?;
-            let solver = SharesSolver::new(&root).map_err(|_| wrong_shares())?;
+            let solver = SharesSolver::new(&shared).map_err(|_| wrong_shares())?;
             self.join_with(&join_target.addresses, Arc::new(solver))
                 .await?;
             self.catch_up_after_join().await?;
         }
+        // Catching up may have applied a seal migration.
+        self.check_migrate_flag(migrate)?;
+        let (root, approval) = match migrate {
+            true => {
+                self.approve_migration(shared.clone(), shares, is_current)
+                    .await?
+            }
+            false => (shared.clone(), None),
+        };
         self.offer_keys(&root, |_, _| true).await?;
-        Ok(VerifiedRootKey { root, is_current })
+        Ok(VerifiedRootKey {
+            root,
+            is_current,
+            shared,
+            approval,
+        })
     }
 
     /// Waits until a node that has just joined is up to date. Until then it replays the log, and its
@@ -96,19 +118,21 @@ impl Sealer {
         if let Some(task) = self.reverify_task().take() {
             task.abort();
         }
+        *self.approval() = verified.approval;
         self.unseal_with_root_key(&verified.root).await?;
         if verified.is_current {
             return Ok(());
         }
-        self.reverify(verified.root).await
+        self.reverify(verified.shared).await
     }
 
-    /// Verifies the root key again once the state is known to be current, because the unapplied end
-    /// of the log may contain a rekey. Waits briefly for the result. If no leader appears in that
-    /// time, verification continues in the background.
-    async fn reverify(&self, root: RootKey) -> Result<(), Error> {
+    /// Verifies the shares' key again once the state is known to be current, because the unapplied
+    /// end of the log may contain a rekey. Waits briefly for the result. If no leader appears in
+    /// that time, verification continues in the background.
+    async fn reverify(&self, shared: RootKey) -> Result<(), Error> {
         let (node, keys) = (self.node.clone(), self.keys.clone());
-        let task = tokio::spawn(async move { verify_on_current_state(&node, &keys, &root).await });
+        let task =
+            tokio::spawn(async move { verify_on_current_state(&node, &keys, &shared).await });
         *self.reverify_task() = Some(task.abort_handle());
         match timeout(REVERIFY_WAIT, task).await {
             Ok(Ok(false)) => Err(wrong_shares()),
@@ -185,7 +209,7 @@ impl Sealer {
 
     /// Returns the keys that the root key decrypts in this node's state, and the state's revision.
     /// Returns `None` if the keyring has not been replicated yet.
-    fn decrypt_keyring(&self, root: &RootKey) -> Result<Option<(Unsealed, u64)>, Error> {
+    pub(super) fn decrypt_keyring(&self, root: &RootKey) -> Result<Option<(Unsealed, u64)>, Error> {
         let state = StateView(self.node.view()?);
         let sealed = read_plain::<Keyrings>(&state, &())?;
         let (Some(sealed), Some(guard)) = (sealed, SealInfo::from_state(&state)?) else {
@@ -201,9 +225,9 @@ impl Sealer {
     }
 }
 
-/// Waits for a state that is known to be current. If the root key does not decrypt its keyring,
+/// Waits for a state that is known to be current. If `shared` is not the key of its shares,
 /// seals the node and returns `false`. Stops waiting if the node is sealed.
-async fn verify_on_current_state(node: &Node, keys: &Keys, root: &RootKey) -> bool {
+async fn verify_on_current_state(node: &Node, keys: &Keys, shared: &RootKey) -> bool {
     while !keys.is_sealed() {
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let read = node.read(Consistency::Quorum, deadline).await;
@@ -211,18 +235,28 @@ async fn verify_on_current_state(node: &Node, keys: &Keys, root: &RootKey) -> bo
             sleep(LEADER_POLL_INTERVAL).await;
             continue;
         };
-        match read_plain::<Keyrings>(&StateView(view), &()) {
-            Ok(Some(sealed)) if Keyring::open(root, &sealed).is_ok() => return true,
-            Ok(Some(_)) => {
+        match has_shared_key(&StateView(view), keys, shared) {
+            Some(true) => return true,
+            Some(false) => {
                 tracing::warn!(
                     "the key shares that unsealed this node are no longer valid; sealing"
                 );
                 seal(node, keys).await;
                 return false;
             }
-            // The keyring is not readable yet.
-            Ok(None) | Err(_) => sleep(LEADER_POLL_INTERVAL).await,
+            // The key is not readable yet.
+            None => sleep(LEADER_POLL_INTERVAL).await,
         }
     }
     true
+}
+
+/// Returns whether the shares of `state` reconstruct `shared`, or `None` if it cannot be read.
+fn has_shared_key(state: &StateView, keys: &Keys, shared: &RootKey) -> Option<bool> {
+    // The node has sealed itself if it could not follow the state.
+    let Some(keys) = keys.get() else {
+        return Some(false);
+    };
+    let current = shared_key(&View::new(state, &keys.barrier)).ok()?;
+    Some(current == *shared)
 }

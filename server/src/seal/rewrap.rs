@@ -15,10 +15,9 @@ use tonic::Code;
 
 use super::{
     Sealer,
-    auto_unseal::{
-        Backoff, POLL_INTERVAL, decrypt_stored_key, encrypt_and_verify, provider_failed,
-    },
-    provider::SealProvider,
+    auto_unseal::{Backoff, POLL_INTERVAL},
+    configured::SealMatch,
+    provider::{SealProvider, decrypt_stored_key, encrypt_and_verify, provider_failed},
 };
 use crate::{
     error::Error,
@@ -85,6 +84,12 @@ impl Sealer {
         let Some((root, stored)) = self.root_key()? else {
             return Ok(());
         };
+        // Read after the stored key, so that a migration in between is noticed.
+        let info = self.seal_info()?.ok_or_else(Error::not_initialized)?;
+        if self.seals.compare(&info) != SealMatch::Same {
+            return Ok(());
+        }
+        self.seals.confirm(&info).await?;
         let is_outdated = provider.is_outdated(&stored).await;
         if is_outdated.map_err(provider_failed)? {
             let rewrapped = encrypt_and_verify(provider, &root).await?;

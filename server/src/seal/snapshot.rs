@@ -9,8 +9,7 @@ use tonic::Code;
 
 use super::{
     Sealer,
-    auto_unseal::{decrypt_stored_key, encrypt_and_verify},
-    provider::SealProvider,
+    provider::{SealProvider, decrypt_stored_key, encrypt_and_verify},
 };
 use crate::error::Error;
 
@@ -18,15 +17,21 @@ use crate::error::Error;
 const SHAMIR: &str = "shamir";
 
 impl Sealer {
-    /// Checks that the snapshot was taken under this cluster's seal type.
+    /// Checks that the snapshot was taken under this cluster's seal type, or is this cluster's own
+    /// from before a migration between two providers.
     ///
     /// # Errors
-    /// FAILED_PRECONDITION if the types differ.
+    /// FAILED_PRECONDITION if it is neither, or if this node is configured for another seal than
+    /// the cluster's.
     pub fn check_snapshot_seal_type(&self, snapshot: &dyn Store) -> Result<(), Error> {
+        self.seal_match()?.require_same()?;
         let stored = read_plain::<StoredRootKeys>(snapshot, &())?;
+        let provider = self.seals.provider.as_ref();
+        if stored.is_some() && provider.is_some() && self.keys.keys_for_state(snapshot).is_some() {
+            return Ok(());
+        }
         let theirs = stored.as_ref().map_or(SHAMIR, |stored| &stored.provider);
-        let ours = (self.provider.as_ref()).map_or(SHAMIR, |provider| provider.kind());
-        check_seal_types(theirs, ours)
+        check_seal_types(theirs, provider.map_or(SHAMIR, |provider| provider.kind()))
     }
 
     /// Checks that the provider can unseal the restored state. Returns the wrapped root key to
@@ -42,10 +47,11 @@ impl Sealer {
         snapshot: &dyn Store,
     ) -> Result<Option<StoredRootKey>, Error> {
         let stored = read_plain::<StoredRootKeys>(snapshot, &())?;
-        let (Some(provider), Some(stored)) = (self.provider.as_deref(), stored) else {
+        let (Some(provider), Some(stored)) = (self.seals.provider.as_deref(), stored) else {
             return Ok(None);
         };
         let keys = self.keys.get().ok_or_else(Error::sealed)?;
+        self.seals.confirm(&keys.seal_info).await?;
         let known_root = follow(snapshot, &keys.barrier).ok().map(|keys| keys.root);
         // With an unchanged root key, the restore does not depend on the provider being reachable.
         if let Some((root, current)) = self.root_key()?

@@ -30,9 +30,9 @@ impl Sealer {
         Arc::clone(permits).try_acquire_owned().ok()
     }
 
-    /// Returns whether this node is waiting for key shares.
-    pub fn accepts_shares(&self) -> bool {
-        self.provider.is_none() && self.keys.is_sealed()
+    /// Returns whether this node would examine a key share with this `migrate` flag.
+    pub fn accepts_shares(&self, migrate: bool) -> bool {
+        (migrate || self.seals.provider.is_none()) && self.keys.is_sealed()
     }
 
     /// Returns the digests of the valid shares, from this node's state or from the cluster that it
@@ -75,7 +75,7 @@ impl Sealer {
     /// # Errors
     /// RESOURCE_EXHAUSTED if too many shares are waiting, from this address or in total.
     pub async fn wait_for_cluster(&self, source: Option<IpAddr>) -> Result<(), Error> {
-        let is_joining = !self.retry_join.is_empty() && self.provider.is_none();
+        let is_joining = !self.retry_join.is_empty() && self.seals.provider.is_none();
         if !is_joining || self.share_config()?.is_some() {
             return Ok(());
         }
@@ -110,14 +110,22 @@ impl Sealer {
     ///
     /// # Errors
     /// INVALID_ARGUMENT for an invalid share, or shares that do not reconstruct the key.
-    /// FAILED_PRECONDITION if the node has no cluster. If unsealing fails with UNAVAILABLE,
-    /// verified shares are kept, and submitting any of them again retries it.
-    pub async fn unseal(&self, share: Share, source: Option<IpAddr>) -> Result<SealStatus, Error> {
-        // With auto-unseal, shares are recovery shares and do not unseal the node.
-        if self.provider.is_some() {
-            return self.status();
+    /// FAILED_PRECONDITION if the node has no cluster, or `migrate` is wrong for its configuration.
+    /// If unsealing fails with UNAVAILABLE, verified shares are kept, and submitting any of them
+    /// again retries it.
+    pub async fn unseal(
+        &self,
+        share: Share,
+        source: Option<IpAddr>,
+        migrate: bool,
+    ) -> Result<SealStatus, Error> {
+        if self.keys.is_sealed() {
+            self.check_migrate_flag_when_current(migrate).await?;
+        } else if migrate {
+            self.check_migrate_flag_when_unsealed()?;
         }
-        if !self.keys.is_sealed() {
+        // With auto-unseal, shares are recovery shares and unseal only for a migration.
+        if !self.accepts_shares(migrate) {
             return self.status();
         }
         let threshold = self.threshold()?;
@@ -134,7 +142,7 @@ impl Sealer {
         self.publish_progress(&attempt);
         drop(attempt);
         if let Some(shares) = complete {
-            self.unseal_with_shares(&shares, validity).await?;
+            self.unseal_with_shares(&shares, validity, migrate).await?;
         }
         self.status()
     }
@@ -143,10 +151,11 @@ impl Sealer {
         &self,
         shares: &[Share],
         validity: ShareValidity,
+        migrate: bool,
     ) -> Result<(), Error> {
         // These shares may be fake, so do not hold the lock: other clients must be able to submit
         // theirs.
-        let verified = self.verify_shares(shares).await;
+        let verified = self.verify_shares(shares, migrate).await;
         let mut attempt = self.attempt.lock().await;
         if !self.keys.is_sealed() {
             return Ok(());
@@ -227,7 +236,7 @@ mod tests {
             Arc::default(),
             String::new(),
             vec![target],
-            None,
+            Arc::default(),
         ))
     }
 
@@ -277,7 +286,11 @@ mod tests {
         find_cluster(&sealer);
         let submit = |number| {
             let sealer = Arc::clone(&sealer);
-            async move { sealer.unseal(Secret::new(vec![number; 33]), None).await }
+            async move {
+                sealer
+                    .unseal(Secret::new(vec![number; 33]), None, false)
+                    .await
+            }
         };
         assert_eq!(submit(1).await.unwrap().progress, 1);
         let verification = tokio::spawn(submit(2));

@@ -14,7 +14,7 @@ use tenure_core::{
     seal::{SealError, follow},
     state::{
         Keyrings, ReadError, RootKeys, SealConfig, SealConfigs, ShareDigestSets, ShareDigests,
-        Store, StoreError, StoredRecord, StoredRootKeys, key_of, read_plain,
+        Store, StoreError, StoredRecord, StoredRootKey, StoredRootKeys, key_of, read_plain,
     },
 };
 use tenure_raft::state::Change;
@@ -41,8 +41,8 @@ pub struct SealInfo {
     pub(crate) config: SealConfig,
     /// The digests that identify valid shares.
     pub(crate) digests: Option<ShareDigests>,
-    /// Whether a seal provider protects the root key.
-    pub(crate) has_provider: bool,
+    /// The root key as the seal provider encrypted it, if the cluster has a provider.
+    pub(crate) stored: Option<StoredRootKey>,
 }
 
 impl SealInfo {
@@ -57,19 +57,22 @@ impl SealInfo {
         Ok(Some(Self {
             config,
             digests: read_plain::<ShareDigestSets>(state, &())?,
-            has_provider: read_plain::<StoredRootKeys>(state, &())?.is_some(),
+            stored: read_plain::<StoredRootKeys>(state, &())?,
         }))
     }
 
     /// Returns the details after an entry has written these records.
-    fn after(&self, written: &dyn Store) -> Result<Self, ReadError> {
+    fn after(&self, written: &WrittenRecords<'_>) -> Result<Self, ReadError> {
         let config = read_plain::<SealConfigs>(written, &())?;
         let digests = read_plain::<ShareDigestSets>(written, &())?;
-        let stored = read_plain::<StoredRootKeys>(written, &())?;
+        let stored = match written.last_change(&key_of::<StoredRootKeys>(&())) {
+            Some(_) => read_plain::<StoredRootKeys>(written, &())?,
+            None => self.stored.clone(),
+        };
         Ok(Self {
             config: config.unwrap_or(self.config),
             digests: digests.or_else(|| self.digests.clone()),
-            has_provider: self.has_provider || stored.is_some(),
+            stored,
         })
     }
 }
@@ -109,7 +112,7 @@ impl Unsealed {
     }
 
     /// Returns the keys after an entry has written these seal records.
-    fn after(&self, written: &dyn Store) -> Result<Self, KeysError> {
+    fn after(&self, written: &WrittenRecords<'_>) -> Result<Self, KeysError> {
         let seal_info = self.seal_info.after(written).map_err(SealError::from)?;
         let root = written.get(&key_of::<RootKeys>(&()));
         if root
@@ -193,13 +196,13 @@ impl Keys {
             _ => None,
         });
         if let Some(revision) = newest.max() {
-            self.follow(revision, &WrittenRecords(changes), Unsealed::after);
+            self.follow(revision, |keys| keys.after(&WrittenRecords(changes)));
         }
     }
 
     /// As [`Keys::applied`], for a state that was replaced as a whole.
     pub fn replaced(&self, state: &dyn Store) {
-        self.follow(state.revision(), state, Unsealed::in_state);
+        self.follow(state.revision(), |keys| keys.in_state(state));
     }
 
     /// Returns the keys that [`Keys::replaced`] would install, or `None` if it would seal this node
@@ -211,13 +214,12 @@ impl Keys {
     fn follow(
         &self,
         revision: u64,
-        store: &dyn Store,
-        next_keys: fn(&Unsealed, &dyn Store) -> Result<Unsealed, KeysError>,
+        next_keys: impl FnOnce(&Unsealed) -> Result<Unsealed, KeysError>,
     ) {
         let mut changed = self.changed();
         *changed = revision;
         let Some(keys) = self.get() else { return };
-        match next_keys(&keys, store) {
+        match next_keys(&keys) {
             Ok(next_keys) => self.current.store(Some(Arc::new(next_keys))),
             Err(error) => {
                 tracing::error!(%error, "this node's keys cannot decrypt the new state; sealing");
@@ -241,22 +243,28 @@ impl Keys {
 /// change together, so these records are enough to follow a change.
 struct WrittenRecords<'a>(&'a [Change]);
 
+impl WrittenRecords<'_> {
+    /// Returns the batch's last write or deletion of a key.
+    fn last_change(&self, wanted: &[u8]) -> Option<&Change> {
+        self.0.iter().rev().find(|change| match change {
+            Change::Put { key, .. } | Change::Delete { key, .. } => key == wanted,
+            Change::DeleteRange { .. } => false,
+        })
+    }
+}
+
 impl Store for WrittenRecords<'_> {
     fn get(&self, wanted: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
-        let found = self.0.iter().rev().find_map(|change| match change {
-            Change::Put {
-                key,
-                value,
-                revision,
-                ..
-            } if key == wanted => Some(StoredRecord {
+        Ok(match self.last_change(wanted) {
+            Some(Change::Put {
+                value, revision, ..
+            }) => Some(StoredRecord {
                 value: value.clone(),
                 create_revision: *revision,
                 mod_revision: *revision,
             }),
             _ => None,
-        });
-        Ok(found)
+        })
     }
 
     fn scan(

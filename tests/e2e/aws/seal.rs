@@ -4,30 +4,36 @@ use tenure_client::Health;
 use tenure_tests::server_cluster::ServerOptions;
 
 use super::*;
-use crate::{auto_unseal, run};
+use crate::backup::seals::static_seal;
+use crate::{auto_unseal, run, seal_migration::migrate};
 
 const PAGE: &str = include_str!("../../../docs/aws.md");
 
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
+fn kms_options(moto: &Moto, nodes: usize) -> Outcome<ServerOptions> {
+    let mut options = ServerOptions::new(nodes)?;
+    let stanza = PAGE
+        .split("```hcl\n")
+        .nth(1)
+        .and_then(|rest| rest.split("```").next());
+    options.top = tenure_tests::redirect(
+        stanza.ok_or("the page has no stanza")?,
+        &[("alias/tenure", &moto.kms_key), ("eu-west-1", "us-east-1")],
+    )?;
+    options.launcher = vec![
+        "env".to_owned(),
+        format!("AWS_ACCESS_KEY_ID={}", moto.admin.id),
+        format!("AWS_SECRET_ACCESS_KEY={}", moto.admin.secret),
+        format!("AWS_KMS_ENDPOINT={}", moto.url()),
+    ];
+    Ok(options)
+}
+
 #[test]
 fn nodes_auto_unseal_with_kms() {
     run("aws::seal::nodes_auto_unseal_with_kms", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
-        let mut options = ServerOptions::new(3)?;
-        let stanza = PAGE
-            .split("```hcl\n")
-            .nth(1)
-            .and_then(|rest| rest.split("```").next());
-        options.top = tenure_tests::redirect(
-            stanza.ok_or("the page has no stanza")?,
-            &[("alias/tenure", &moto.kms_key), ("eu-west-1", "us-east-1")],
-        )?;
-        options.launcher = vec![
-            "env".to_owned(),
-            format!("AWS_ACCESS_KEY_ID={}", moto.admin.id),
-            format!("AWS_SECRET_ACCESS_KEY={}", moto.admin.secret),
-            format!("AWS_KMS_ENDPOINT={}", moto.url()),
-        ];
+        let options = kms_options(&moto, 3)?;
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         auto_unseal::init_auto_unsealed(&mut cluster).await?;
         scenario.log("three nodes unsealed themselves");
@@ -45,5 +51,18 @@ fn nodes_auto_unseal_with_kms() {
             node.wait_health("tenure.ready", Health::Serving).await?;
         }
         Ok(())
+    });
+}
+
+#[test]
+fn a_cluster_migrates_from_and_to_kms() {
+    run("aws::seal::migrates_from_and_to_kms", async |scenario| {
+        let moto = Moto::start(&scenario.logs())?;
+        let options = kms_options(&moto, 1)?;
+        let (kms, key_file) = (options.top.clone(), static_seal(1, None));
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        auto_unseal::init_auto_unsealed(&mut cluster).await?;
+        migrate(&mut cluster, &kms, &key_file).await?;
+        migrate(&mut cluster, &key_file, &kms).await
     });
 }

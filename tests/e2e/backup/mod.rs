@@ -6,7 +6,7 @@ mod exact;
 mod held;
 mod interfaces;
 mod scheduled;
-mod seals;
+pub mod seals;
 
 use std::collections::BTreeMap;
 use std::io::Cursor;

@@ -12,7 +12,7 @@ use crate::auto_unseal::{first_node_log, init_auto_unsealed};
 use crate::{ensure, run, text};
 
 /// Returns a static seal stanza. Each key has the ID `key-N` and consists of the byte N.
-fn static_seal(current: u8, previous: Option<u8>) -> String {
+pub fn static_seal(current: u8, previous: Option<u8>) -> String {
     let key = |role: &str, n: u8| {
         format!(
             "  {role}_key_id = \"key-{n}\"\n  {role}_key = \"{}\"\n",

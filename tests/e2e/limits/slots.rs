@@ -135,6 +135,7 @@ pub async fn early_key_shares(node: &mut Node, limit: usize) -> Outcome<()> {
     let request = UnsealRequest {
         share: share.to_vec(),
         reset: false,
+        migrate: false,
     };
     let call = Call::grpc(&request).post("sys/unseal", &json!({ "key": hex::encode(share) }));
     for protocol in Protocol::ALL {

@@ -9,7 +9,9 @@ use tenure_proto::internal::Identity;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::fixture::Fixture;
+use crate::backup::seals::static_seal;
 use crate::http_client::Http;
+use crate::seal_migration::{migrate, restart_with, submit_shares};
 use crate::{create_token, ensure, run, text, token_request};
 
 const CURRENT: u32 = ClusterVersion::CURRENT.get();
@@ -87,6 +89,23 @@ fn a_newer_snapshot_needs_the_raise_and_an_older_one_does_not_undo_it() {
         let error = expect_error(restored, "CLUSTER_VERSION_TOO_LOW")?;
         ensure(error.contains(RAISE_COMMAND), || error)?;
         expect_version(&cluster, 1, CURRENT).await
+    });
+}
+
+#[test]
+fn a_seal_migration_needs_the_raise() {
+    let name = "upgrade::cluster_version::a_seal_migration_needs_the_raise";
+    run(name, async |scenario| {
+        let fixture = Fixture::load("e46b3b3-shamir");
+        let mut cluster = fixture.open_data_directory(scenario).await?;
+        let stanza = static_seal(1, None);
+        restart_with(&mut cluster, 0, &stanza).await?;
+        expect_error(submit_shares(&cluster, 0).await, "CLUSTER_VERSION_TOO_LOW")?;
+        restart_with(&mut cluster, 0, "").await?;
+        cluster.unseal(0).await?;
+        let raised = cluster.client()?.raise_cluster_version().await;
+        raised.map_err(text)?;
+        migrate(&mut cluster, "", &stanza).await
     });
 }
 

@@ -25,6 +25,10 @@ pub(crate) struct UnsealArgs {
     #[arg(long)]
     reset: bool,
 
+    /// Authorize the pending seal migration with this unseal or recovery key
+    #[arg(long)]
+    migrate: bool,
+
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -35,7 +39,10 @@ pub(crate) async fn run(args: UnsealArgs, context: &mut Context<'_>) -> Result<u
         client.reset_unseal().await
     } else {
         let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
-        client.unseal(&share).await
+        match args.migrate {
+            true => client.unseal_for_migration(&share).await,
+            false => client.unseal(&share).await,
+        }
     };
     let status = response.map_err(|error| Failure::call("unsealing", &error))?;
     let report = seal_report(&status)?;

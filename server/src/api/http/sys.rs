@@ -190,7 +190,7 @@ fn seal_status_reply(status: &v1::SealStatus) -> Reply {
         "progress": status.progress,
         "nonce": status.nonce,
         "version": status.version,
-        "migration": false,
+        "migration": status.migration,
         "recovery_seal": status.recovery_seal,
         "storage_type": status.storage_type,
     });
@@ -292,13 +292,18 @@ async fn init(services: Arc<Services>, mut input: Input) -> Result<Reply, Status
 pub(super) fn unseal_request(input: &mut Input) -> Result<v1::UnsealRequest, Error> {
     let fields = &mut input.fields;
     let reset = fields.flag("reset")?.unwrap_or(false);
+    let migrate = fields.flag("migrate")?.unwrap_or(false);
     let share = if reset {
         fields.text("key")?;
         Vec::new()
     } else {
         share(fields)?
     };
-    Ok(v1::UnsealRequest { share, reset })
+    Ok(v1::UnsealRequest {
+        share,
+        reset,
+        migrate,
+    })
 }
 
 async fn unseal(
@@ -307,7 +312,7 @@ async fn unseal(
     mut input: Input,
 ) -> Result<Reply, Status> {
     let call = unseal_request(&mut input)?;
-    let warnings = input.review(unsupported::UNSEAL)?;
+    let warnings = input.review(&[])?;
     let remote = caller.request(()).remote_addr();
     let response = call.execute(&services.pipeline.instance, remote).await?;
     Ok(seal_status_reply(&response.status.unwrap_or_default()).with_warnings(warnings))

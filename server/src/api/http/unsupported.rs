@@ -108,11 +108,6 @@ pub const LIST_SECRETS: &[Unsupported] = &[Unsupported::rejected(
 .with_default("false")];
 pub const REMOVE_PEER: &[Unsupported] = &[Unsupported::ignored(&["dr_operation_token"])];
 pub const START_REKEY: &[Unsupported] = &[Unsupported::ignored(&["nonce"])];
-pub const UNSEAL: &[Unsupported] = &[Unsupported::rejected(
-    &["migrate"],
-    "a cluster keeps the seal type it was initialized with",
-)
-.with_default("false")];
 pub const JOIN: &[Unsupported] = &[
     Unsupported::rejected(
         &["auto_join", "auto_join_scheme"],

@@ -2,12 +2,20 @@
 
 use tenure_edge::config::keys::UnsupportedKey::{Ignored, Rejected, RejectedUnlessFalse};
 use tenure_edge::config::keys::{
-    ADDRESS, KeyTable, PATH, SECRET, TEXT, URL, UnsupportedKeys, ValueType, key, needed, no, none,
+    ADDRESS, ConfigKey, KeyTable, PATH, SECRET, TEXT, URL, UnsupportedKeys, ValueType, key, needed,
+    no, none,
 };
 
 const NO_PLUGINS: &str = "Tenure does not support plugins";
 const SINKS: &str = "metrics are not pushed; set prometheus_address and scrape them";
 const HEALTH_CHECKS: &str = "the seal provider is contacted only when needed";
+
+const DISABLED: ConfigKey = key(
+    "disabled",
+    ValueType::Flag,
+    no,
+    "Marks the old seal during a [seal migration](operations/seal-migration.md).",
+);
 
 /// `seal "static"`.
 pub const SEAL_STATIC: KeyTable = KeyTable {
@@ -38,6 +46,7 @@ pub const SEAL_STATIC: KeyTable = KeyTable {
             none,
             "The previous key, during a key change.",
         ),
+        DISABLED,
     ],
     unsupported: UNSUPPORTED_SEAL_KEYS,
 };
@@ -92,6 +101,7 @@ pub const SEAL_TRANSIT: KeyTable = KeyTable {
             || "the host of `address`".into(),
             "Name to verify in the server's certificate.",
         ),
+        DISABLED,
     ],
     unsupported: UNSUPPORTED_SEAL_KEYS,
 };
@@ -138,6 +148,7 @@ pub const SEAL_AWSKMS: KeyTable = KeyTable {
             none,
             "Session token for temporary credentials.",
         ),
+        DISABLED,
     ],
     unsupported: UNSUPPORTED_SEAL_KEYS,
 };
@@ -146,7 +157,7 @@ pub const SEAL_AWSKMS: KeyTable = KeyTable {
 pub const SEAL_SHAMIR: KeyTable = KeyTable {
     stanza: "seal \"shamir\"",
     about: "Unseal with key shares. This is the same as having no `seal` stanza.",
-    keys: &[],
+    keys: &[DISABLED],
     unsupported: UNSUPPORTED_SEAL_KEYS,
 };
 
@@ -166,10 +177,6 @@ pub const TELEMETRY: KeyTable = KeyTable {
 
 /// Seal keys of Vault and OpenBao that Tenure ignores or rejects.
 const UNSUPPORTED_SEAL_KEYS: UnsupportedKeys = &[
-    (
-        "disabled",
-        RejectedUnlessFalse("a cluster keeps the seal type that it was initialized with"),
-    ),
     (
         "tls_skip_verify",
         RejectedUnlessFalse(

@@ -103,7 +103,7 @@ seal "shamir" {}
             config.api_addr.to_string() == "http://vault-0.vault-internal:8200"
                 && config.cluster_name.as_deref() == Some("second")
                 && config.storage.node_id.as_str() == "7"
-                && config.seal.is_none()
+                && config.seal.enabled.is_none()
         },
     },
     Case {

@@ -5,7 +5,7 @@ use std::{sync::Weak, time::Duration};
 
 use tenure_core::{
     barrier::{RootKey, shamir::Share},
-    seal::{CandidateKey, ShareQuorum, has_shares, rekey},
+    seal::{CandidateKey, SealError, ShareQuorum, has_shares, rekey},
     state::{EncryptedShare, SharesBackup, View},
     token::ShareKind,
 };
@@ -22,7 +22,7 @@ use crate::{
     error::Error,
     limits::{REKEY_COMMIT_MS_MAX, REKEY_RESPONSE_RETENTION_MS},
     random::SystemRandom,
-    seal::{auto_unseal::encrypt_and_verify, pgp},
+    seal::{pgp, provider::encrypt_and_verify},
     state::StateView,
 };
 
@@ -82,13 +82,14 @@ impl Attempts {
         nonce: &str,
     ) -> Result<(CandidateKey, ShareQuorum, ValidatedRekeyPlan, Vec<Share>), Error> {
         let deadline = Instant::now() + Duration::from_millis(REKEY_COMMIT_MS_MAX);
-        let (quorum, has_shares) = {
+        let (quorum, has_shares, seal_info) = {
             let pinned = self.state.pin(true, deadline).await?;
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
             (
                 ShareQuorum::verify(&view, submitted)?,
                 has_shares(&view, kind)?,
+                keys.seal_info.clone(),
             )
         };
         let plan = {
@@ -99,8 +100,13 @@ impl Attempts {
                 .filter(|a| a.collector.nonce == nonce);
             attempt.ok_or_else(no_attempt)?.plan.clone()
         };
+        // The seal was migrated after the rekey had started.
+        if has_shares != (plan.shares > 0) {
+            return Err(SealError::Stale.into());
+        }
         if !has_shares {
-            let provider = self.provider.as_deref();
+            self.seals.confirm(&seal_info).await?;
+            let provider = self.seals.provider.as_deref();
             let provider =
                 provider.ok_or_else(|| Error::internal("this node has no seal provider"))?;
             let root = RootKey::generate(&mut SystemRandom);

@@ -12,7 +12,7 @@ use super::{current_shares::CurrentShares, slots::AttemptSlots};
 use crate::{
     error::Error,
     requester::Requester,
-    seal::{provider::SealProvider, share_rate::ShareRateLimiter},
+    seal::{configured::ConfiguredSeals, share_rate::ShareRateLimiter},
     state::{State, StateView},
 };
 
@@ -21,8 +21,7 @@ use crate::{
 pub struct Attempts {
     slots: Arc<Mutex<AttemptSlots>>,
     pub(super) state: State,
-    /// The auto-unseal provider, if one is configured.
-    pub(super) provider: Option<Arc<dyn SealProvider>>,
+    pub(super) seals: Arc<ConfiguredSeals>,
     pub(super) share_rate: Arc<ShareRateLimiter>,
 }
 
@@ -30,13 +29,13 @@ impl Attempts {
     /// Creates an empty set of attempts.
     pub fn new(
         state: State,
-        provider: Option<Arc<dyn SealProvider>>,
+        seals: Arc<ConfiguredSeals>,
         share_rate: Arc<ShareRateLimiter>,
     ) -> Self {
         Self {
             slots: Arc::default(),
             state,
-            provider,
+            seals,
             share_rate,
         }
     }

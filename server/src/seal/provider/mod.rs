@@ -7,11 +7,17 @@ mod http;
 mod interface;
 mod static_key;
 mod transit;
+mod wrapping;
 
 use std::sync::Arc;
 
-pub use self::interface::{ProviderError, SealProvider};
+#[cfg(test)]
+pub use self::interface::ProviderError;
 use self::{aws_kms::AwsKms, static_key::StaticKey, transit::Transit};
+pub use self::{
+    interface::SealProvider,
+    wrapping::{decrypt_stored_key, encrypt_and_verify, provider_failed, provider_mismatch},
+};
 use crate::config::SealStanza;
 
 /// Creates the provider for a `seal` stanza.

@@ -78,7 +78,7 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
     let declared = match (entry.handler, pattern) {
         (Handler::Call(call), _) => (call.parse)(&mut input).map(|_| call.unsupported),
         (_, "sys/init") => sys::init_request(&mut input).map(|_| &[][..]),
-        (_, "sys/unseal") => sys::unseal_request(&mut input).map(|_| unsupported::UNSEAL),
+        (_, "sys/unseal") => sys::unseal_request(&mut input).map(|_| &[][..]),
         (_, "sys/storage/raft/join") => sys::join_request(&mut input).map(|_| unsupported::JOIN),
         _ => panic!("{pattern} takes no fields"),
     };

@@ -1,0 +1,79 @@
+//! Seal migration changes what protects the root key, in one transaction.
+//!
+//! **Invariant:** the shares reconstruct the same key before and after. It is the root key without
+//! a seal provider, and the recovery key with one.
+
+use super::{SealError, ShareQuorum, rekey::replace_root_key, shared_key};
+use crate::{
+    barrier::RootKey,
+    cluster_version::{self, ClusterVersion},
+    random::Random,
+    state::{
+        RecoveryKeys, SealConfig, SealConfigs, SharesBackups, StoredRootKey, StoredRootKeys, Table,
+        Txn, View,
+    },
+    token::ShareKind,
+    types::UnixMillis,
+};
+
+/// The seal that a cluster migrates to.
+pub enum NewSeal {
+    /// The recovery shares become unseal shares.
+    Shamir,
+    /// A new root key, and its encryption by the new provider. Neither the shares nor the old
+    /// provider can unseal the migrated state.
+    Provider(RootKey, StoredRootKey),
+}
+
+/// Checks that every member can follow a migration. An older release would wrap the root key with
+/// its old provider again.
+///
+/// # Errors
+/// The cluster version has not been raised.
+pub fn check_can_migrate(view: &View<'_>) -> Result<(), SealError> {
+    let checked = cluster_version::require(view, ClusterVersion::V2, "seal migration");
+    Ok(checked?)
+}
+
+/// Plans the migration to `seal`. It invalidates every earlier [`ShareQuorum`], including `quorum`.
+///
+/// # Errors
+/// The cluster version is too low, the shares or the seal changed since the quorum was verified,
+/// or storage cannot be read.
+pub fn migrate(
+    view: &View<'_>,
+    quorum: &ShareQuorum,
+    seal: &NewSeal,
+    now: UnixMillis,
+    random: &mut dyn Random,
+) -> Result<Txn, SealError> {
+    check_can_migrate(view)?;
+    quorum.check(view)?;
+    let (barrier, shared) = (view.barrier(), shared_key(view)?);
+    let mut txn = Txn::default();
+    let (old_kind, new_kind) = match seal {
+        NewSeal::Shamir => {
+            replace_root_key(view, &mut txn, &shared, random)?;
+            txn.delete::<StoredRootKeys>(&());
+            txn.delete::<RecoveryKeys>(&());
+            (ShareKind::Recovery, ShareKind::Root)
+        }
+        NewSeal::Provider(root, stored) => {
+            replace_root_key(view, &mut txn, root, random)?;
+            txn.insert_plain::<StoredRootKeys>(&(), stored)?;
+            txn.insert::<RecoveryKeys>(barrier, &(), &shared, random)?;
+            (ShareKind::Root, ShareKind::Recovery)
+        }
+    };
+    if let Some(backup) = view.get::<SharesBackups>(&old_kind)? {
+        txn.insert::<SharesBackups>(barrier, &new_kind, &backup.value, random)?;
+        txn.delete::<SharesBackups>(&old_kind);
+    }
+    let config = view.get::<SealConfigs>(&())?;
+    let config = SealConfig {
+        created: now,
+        ..config.ok_or(SealError::Missing(SealConfigs::NAME))?.value
+    };
+    txn.insert_plain::<SealConfigs>(&(), &config)?;
+    Ok(txn)
+}

@@ -1,0 +1,139 @@
+//! The seals in this node's configuration, and how they relate to the seal of its cluster.
+//!
+//! **Invariant:** a node wraps keys for the cluster only with a provider that has decrypted the
+//! cluster's root key since the last migration. A node that still runs with the old configuration
+//! therefore cannot undo a migration, even between two providers of one type.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tonic::Code;
+
+use super::provider::{SealProvider, decrypt_stored_key, provider_from_config, provider_mismatch};
+use crate::{config::SealStanzas, error::Error, state::SealInfo};
+
+/// The providers of a node's `seal` stanzas.
+#[derive(Default)]
+pub struct ConfiguredSeals {
+    /// The auto-unseal provider. If `None`, the node is configured for key shares.
+    pub(super) provider: Option<Arc<dyn SealProvider>>,
+    /// The provider that the cluster migrates from.
+    pub(super) disabled: Option<Arc<dyn SealProvider>>,
+    /// The latest state of the cluster's seal that is known to belong to `provider`.
+    confirmed: Mutex<Option<SealInfo>>,
+}
+
+/// How the configuration relates to the cluster's seal.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum SealMatch {
+    /// The cluster uses the configured seal type.
+    Same,
+    /// The cluster uses another seal, from which this node can migrate.
+    Migration,
+    /// The cluster uses a provider that is not configured. The text says so to an operator.
+    Mismatch(String),
+}
+
+impl SealMatch {
+    /// Fails unless the cluster uses the configured seal type.
+    pub(super) fn require_same(self) -> Result<(), Error> {
+        let (reason, message) = match self {
+            Self::Same => return Ok(()),
+            Self::Migration => (
+                "SEAL_MIGRATION_PENDING",
+                "this node is configured for a seal that the cluster does not use; complete the \
+                 seal migration with `tenure operator unseal -migrate`, or restart the node with \
+                 the cluster's seal configuration"
+                    .to_owned(),
+            ),
+            Self::Mismatch(message) => ("OTHER_SEAL", message),
+        };
+        Err(Error::new(Code::FailedPrecondition, reason, message))
+    }
+}
+
+impl ConfiguredSeals {
+    /// Creates the providers. None of them is contacted.
+    pub fn from_config(stanzas: &SealStanzas) -> Self {
+        Self {
+            provider: stanzas.enabled.as_ref().map(provider_from_config),
+            disabled: stanzas.disabled.as_ref().map(provider_from_config),
+            confirmed: Mutex::default(),
+        }
+    }
+
+    /// Compares the configuration with the cluster's seal.
+    pub(super) fn compare(&self, cluster: &SealInfo) -> SealMatch {
+        let Some(stored) = &cluster.stored else {
+            return match self.provider {
+                Some(_) => SealMatch::Migration,
+                None => SealMatch::Same,
+            };
+        };
+        let [enabled, disabled] = [&self.provider, &self.disabled]
+            .map(|provider| provider.as_ref().map(|provider| provider.kind()));
+        let kind = stored.provider.as_str();
+        if enabled == Some(kind) && (disabled != enabled || self.is_confirmed(cluster)) {
+            return SealMatch::Same;
+        }
+        if disabled == Some(kind) {
+            return SealMatch::Migration;
+        }
+        SealMatch::Mismatch(match enabled {
+            Some(enabled) => format!(
+                "{}; to migrate, also keep the cluster's seal stanza, with disabled = true",
+                provider_mismatch(kind, enabled)
+            ),
+            None => format!(
+                "the cluster uses seal {kind:?}, but the configuration has no seal stanza of that \
+                 type; add that stanza. To migrate to key shares, also set disabled = true in it"
+            ),
+        })
+    }
+
+    /// Records that the provider has decrypted this seal's root key.
+    pub(super) fn set_confirmed(&self, cluster: &SealInfo) {
+        *self.confirmed() = Some(cluster.clone());
+    }
+
+    /// Returns whether the provider is known to be the cluster's.
+    ///
+    /// A rekey or a rewrap changes either the share configuration or the stored key, and keeps the
+    /// confirmation. A migration changes both.
+    pub(super) fn is_confirmed(&self, cluster: &SealInfo) -> bool {
+        let mut confirmed = self.confirmed();
+        let is_kept = confirmed
+            .as_ref()
+            .is_some_and(|known| known.config == cluster.config || known.stored == cluster.stored);
+        *confirmed = is_kept.then(|| cluster.clone());
+        is_kept
+    }
+
+    /// Checks that the configured seal is the cluster's. Contacts the provider only if that is not
+    /// known yet.
+    pub(super) async fn confirm(&self, cluster: &SealInfo) -> Result<(), Error> {
+        if let (Some(provider), Some(stored)) = (&self.provider, &cluster.stored)
+            && provider.kind() == stored.provider
+            && !self.is_confirmed(cluster)
+        {
+            decrypt_stored_key(provider.as_ref(), stored).await?;
+            self.set_confirmed(cluster);
+        }
+        self.compare(cluster).require_same()
+    }
+
+    fn confirmed(&self) -> MutexGuard<'_, Option<SealInfo>> {
+        self.confirmed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+impl ConfiguredSeals {
+    pub(super) fn with_provider(provider: Arc<dyn SealProvider>) -> Self {
+        Self {
+            provider: Some(provider),
+            ..Self::default()
+        }
+    }
+}
