@@ -17,8 +17,11 @@ use tonic::Code;
 use super::{CATCH_UP_WAIT, SealStatus, Sealer, attempt::ShareValidity, attempts};
 use crate::{error::Error, state::StateView};
 
-/// How long a submitted share waits for this node to find the cluster that it will join.
+/// How long a node tries to join a cluster that has no leader.
 pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(20);
+/// How long a submitted share waits for this node to find the cluster that it will join. The DNS of
+/// Kubernetes caches for 30 seconds that a new pod's name does not exist.
+const DISCOVERY_WAIT: Duration = Duration::from_secs(40);
 /// The polling interval during that wait.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -69,8 +72,7 @@ impl Sealer {
         }
     }
 
-    /// Waits briefly for this node to find its cluster, so that a share submitted too early is not
-    /// lost.
+    /// Waits for this node to find its cluster, so that a share submitted too early is not lost.
     ///
     /// # Errors
     /// RESOURCE_EXHAUSTED if too many shares are waiting, from this address or in total.
@@ -87,7 +89,7 @@ impl Sealer {
                  the share again once the cluster is reachable";
             Error::new(Code::ResourceExhausted, "BUSY", message)
         })?;
-        let deadline = Instant::now() + CLUSTER_WAIT;
+        let deadline = Instant::now() + DISCOVERY_WAIT;
         while self.share_config()?.is_none() && Instant::now() < deadline {
             sleep(CLUSTER_POLL_INTERVAL).await;
         }
