@@ -53,7 +53,9 @@ use crate::{
     limits, monitor, periodic,
     pipeline::{ExternalWork, Pipeline},
     problems::Problems,
-    seal::{Attempts, ConfiguredSeals, SealJoinGate, Sealer, ShareRateLimiter, rotation},
+    seal::{
+        Attempts, ConfiguredSeals, ProviderHealth, SealJoinGate, Sealer, ShareRateLimiter, rotation,
+    },
     state::{
         ExpirationWakeup, Keys, RateLimiter, RecordChanges, SharedRevocations, State, StateObserver,
     },
@@ -174,6 +176,7 @@ async fn run_logged(
         .unwrap_or_else(|| "tenure".to_owned());
     let problems = Arc::new(Problems::new(&metrics));
     let seal_problems = Arc::clone(&problems);
+    let seal_health = ProviderHealth::new(&metrics, Arc::clone(&problems));
     let state = State {
         node: node.clone(),
         keys: Arc::clone(&keys),
@@ -296,7 +299,7 @@ async fn run_logged(
     let stopped = stop.clone();
     tasks.spawn(async move {
         stopped
-            .run_until_cancelled(unsealer.maintain(&seal_problems))
+            .run_until_cancelled(unsealer.maintain(&seal_problems, &seal_health))
             .await;
     });
     let joiner = Arc::clone(&sealer);

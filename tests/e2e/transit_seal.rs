@@ -14,6 +14,7 @@ use tenure_tests::server_cluster::{
 use crate::auto_unseal::{first_node_log, init_auto_unsealed};
 use crate::backup::{restore, save};
 use crate::http_client::Http;
+use crate::monitoring::{wait_for_problem, wait_until_resolved};
 use crate::{ensure, run, text};
 
 /// Covers the interval of the periodic key check on a busy machine.
@@ -210,9 +211,12 @@ fn a_failed_init_leaves_nothing_behind() {
             text(&error)
         })?;
 
+        wait_for_problem(cluster.node(0)?, "seal_provider_failing", "(renew: ").await?;
+
         // Init is repeated on the other node. This waits until both nodes are voters.
         transit.issue_token(true).await?;
         init_auto_unsealed(&mut cluster).await?;
+        wait_until_resolved(cluster.node(0)?, "seal_provider_failing").await?;
         let error = client
             .init_with(request)
             .await

@@ -11,6 +11,7 @@ use super::{
     CATCH_UP_WAIT, Sealer,
     configured::SealMatch,
     provider::{SealProvider, decrypt_stored_key},
+    provider_health::{ProviderHealth, RENEW, UNSEAL},
 };
 use crate::{
     error::Error,
@@ -79,22 +80,22 @@ impl Sealer {
 
     /// Runs the seal's background work for the life of the process: seal migration and, with a
     /// provider, auto-unseal, credential renewal and rewrapping.
-    pub async fn maintain(&self, problems: &Problems) {
+    pub async fn maintain(&self, problems: &Problems, health: &ProviderHealth) {
         tokio::join!(
-            self.auto_unseal(problems),
+            self.auto_unseal(problems, health),
             self.watch_migration(problems),
             self.renew_old_seal(),
         );
     }
 
-    async fn auto_unseal(&self, problems: &Problems) {
+    async fn auto_unseal(&self, problems: &Problems, health: &ProviderHealth) {
         let Some(provider) = self.seals.provider.as_deref() else {
             return;
         };
         tokio::join!(
-            self.unseal_when_sealed(provider),
-            self.rewrap_periodically(provider, problems),
-            renew_credentials(provider),
+            self.unseal_when_sealed(provider, health),
+            self.rewrap_periodically(provider, problems, health),
+            renew_credentials(provider, |error| health.record(RENEW, error)),
         );
     }
 
@@ -111,16 +112,17 @@ impl Sealer {
         tokio::select! {
             biased;
             () = migrated => {}
-            () = renew_credentials(provider) => {}
+            () = renew_credentials(provider, drop) => {}
         }
     }
 
-    async fn unseal_when_sealed(&self, provider: &dyn SealProvider) {
+    async fn unseal_when_sealed(&self, provider: &dyn SealProvider, health: &ProviderHealth) {
         let mut backoff = Backoff::default();
         let mut was_unsealed = false;
         loop {
             if !self.keys.is_sealed() {
                 was_unsealed = true;
+                health.record(UNSEAL, None);
                 backoff = Backoff::default();
                 sleep(POLL_INTERVAL).await;
                 continue;
@@ -134,6 +136,11 @@ impl Sealer {
                 Ok(false) => sleep(JOIN_POLL_INTERVAL).await,
                 Err(error) => {
                     tracing::warn!(reason = error.reason, "{}", error.message);
+                    // Before a migration, the new provider is not expected to decrypt the key.
+                    let is_migrating = matches!(self.seal_match(), Ok(SealMatch::Migration));
+                    if error.reason == "SEAL_PROVIDER" && !is_migrating {
+                        health.record(UNSEAL, Some(error.message));
+                    }
                     sleep(backoff.next()).await;
                 }
             }
@@ -172,10 +179,13 @@ impl Sealer {
 }
 
 /// Renews the provider's credentials, also while the node is sealed: it needs them to unseal.
-async fn renew_credentials(provider: &dyn SealProvider) {
+/// `report` receives each attempt's error, if any.
+async fn renew_credentials(provider: &dyn SealProvider, report: impl Fn(Option<String>)) {
     let mut backoff = Backoff::default();
     loop {
-        let delay = match provider.renew().await {
+        let renewed = provider.renew().await;
+        report(renewed.as_ref().err().map(ToString::to_string));
+        let delay = match renewed {
             Ok(delay) => {
                 backoff = Backoff::default();
                 delay
@@ -234,7 +244,7 @@ mod tests {
         let provider = Unreachable::default();
         let started = Instant::now();
         tokio::select! {
-            () = renew_credentials(&provider) => {}
+            () = renew_credentials(&provider, drop) => {}
             () = async {
                 while provider.0.load(Ordering::Relaxed) < 5 {
                     sleep(JOIN_POLL_INTERVAL).await;

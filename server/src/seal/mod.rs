@@ -16,6 +16,7 @@ mod migration;
 mod open;
 mod pgp;
 mod provider;
+mod provider_health;
 mod rewrap;
 pub mod rotation;
 mod share_rate;
@@ -47,6 +48,7 @@ pub use self::{
     gate::SealJoinGate,
     init::{InitKeys, InitPlan},
     join::resolve_peer_addresses,
+    provider_health::ProviderHealth,
     share_rate::{ShareRateLimiter, parse_client_ip},
 };
 use crate::{

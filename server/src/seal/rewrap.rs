@@ -18,6 +18,7 @@ use super::{
     auto_unseal::{Backoff, POLL_INTERVAL},
     configured::SealMatch,
     provider::{SealProvider, decrypt_stored_key, encrypt_and_verify, provider_failed},
+    provider_health::{CHECK, FAILURES_BEFORE_PROBLEM, ProviderHealth},
 };
 use crate::{
     error::Error,
@@ -28,8 +29,6 @@ use crate::{
 
 /// Problem kind: the stored root key could not be checked or rewrapped.
 const PROBLEM: &str = "seal_check_failed";
-/// Consecutive failures after which the problem is reported.
-const FAILURES_BEFORE_PROBLEM: u32 = 3;
 /// Deadline for committing a rewrapped root key.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -40,6 +39,7 @@ impl Sealer {
         &self,
         provider: &dyn SealProvider,
         problems: &Problems,
+        health: &ProviderHealth,
     ) {
         let is_active = || self.node.is_active() && !self.keys.is_sealed();
         loop {
@@ -63,6 +63,7 @@ impl Sealer {
                     }
                     Err(error) => {
                         failures = failures.saturating_add(1);
+                        health.count_failure(CHECK);
                         report(problems, failures, &error);
                         backoff.next()
                     }

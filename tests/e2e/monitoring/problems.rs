@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::json;
-use tenure_tests::server_cluster::{Outcome, ServerNode, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerNode, WAIT_TIMEOUT, wait_until};
 
 use super::counts::lease;
 use super::{
-    metric, wait_for_exact_counts, wait_for_metric, wait_ready_with_problem, wait_until_resolved,
+    metric, wait_for_exact_counts, wait_for_metric, wait_for_problem, wait_ready_with_problem,
+    wait_until_resolved,
 };
+use crate::auto_unseal::{init_auto_unsealed, with_key_file};
 use crate::http_client::Http;
 use crate::{ensure, others, run, single_node, text, three_nodes};
 
@@ -76,6 +78,27 @@ fn dead_voter_is_reported_until_it_returns() {
             wait_for_exact_counts(&cluster, index).await?;
         }
         wait_for_exact_counts(&cluster, dead).await
+    });
+}
+
+#[test]
+fn failing_auto_unseal_is_reported() {
+    run("monitoring::failing_auto_unseal", async |scenario| {
+        let options = with_key_file(scenario.dir(), 1)?;
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        init_auto_unsealed(&mut cluster).await?;
+        let series = "tenure_seal_provider_failures_total{operation=\"unseal\"}";
+        wait_for_metric(cluster.node(0)?, series, Some(0)).await?;
+        let file = scenario.dir().join("unseal.key");
+        let key = fs::read(&file).map_err(text)?;
+        fs::write(&file, [9; 32]).map_err(text)?;
+        cluster.restart(0).await?;
+        let node = cluster.node(0)?;
+        wait_for_problem(node, "seal_provider_failing", "(unseal: ").await?;
+        let failures = metric(node, series).await?;
+        ensure(failures >= Some(3), || format!("{series} is {failures:?}"))?;
+        fs::write(&file, key).map_err(text)?;
+        wait_until_resolved(node, "seal_provider_failing").await
     });
 }
 
