@@ -68,7 +68,7 @@ async fn status(services: &Services) -> Result<v1::SealStatus, Status> {
 enum NodeHealth {
     Uninitialized,
     Sealed,
-    /// Unsealed, but not in contact with a leader that has a quorum.
+    /// Unsealed, but not in contact with a leader that has a quorum, or not keeping up with it.
     NoQuorum,
     /// No audit device is writable, so calls are rejected.
     Unaudited,
@@ -138,7 +138,11 @@ impl NodeHealth {
 
 async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
     let status = status(&services).await?;
-    let node_health = NodeHealth::from_status(&status);
+    let can_serve = services.pipeline.state.node.can_serve_reads();
+    let node_health = match NodeHealth::from_status(&status) {
+        NodeHealth::Active | NodeHealth::Standby if !can_serve => NodeHealth::NoQuorum,
+        node_health => node_health,
+    };
     let code = node_health.code(&input.query)?;
     let now = std::time::SystemTime::now();
     let now = now.duration_since(std::time::UNIX_EPOCH);
