@@ -275,7 +275,7 @@ pub const REVOCATION_BACKLOG_MS: u64 = 5 * 60 * 1_000;
 pub const RECORD_CHANGES_MAX: usize = 1 << 18;
 /// Number of keys read at a time while all records are counted.
 pub const RECORD_COUNT_PAGE_ROWS: usize = 4_096;
-/// Delay before all records are counted again after a failed read.
+/// Delay before all records are counted again, after a failed read or too many writes.
 pub const RECORD_COUNT_RETRY_MS: u64 = 60_000;
 
 /// An audit device that takes longer than this for a write is treated as hung, and requests stop

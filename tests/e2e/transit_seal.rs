@@ -211,7 +211,7 @@ fn a_failed_init_leaves_nothing_behind() {
             text(&error)
         })?;
 
-        wait_for_problem(cluster.node(0)?, "seal_provider_failing", "(renew: ").await?;
+        wait_for_problem(cluster.node(0)?, "seal_provider_failing", "(renew)").await?;
 
         // Init is repeated on the other node. This waits until both nodes are voters.
         transit.issue_token(true).await?;

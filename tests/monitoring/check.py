@@ -17,7 +17,7 @@ from pathlib import Path
 
 import reference
 import stack
-from nodes import CheckFailed, check, wait_for
+from nodes import TIMEOUT_SECONDS, CheckFailed, check, wait_for
 from stack import ROOT, MonitoredNode, Prometheus
 
 REFERENCE = ROOT / "docs/reference/metrics.md"
@@ -41,6 +41,12 @@ def set_up(node: MonitoredNode) -> None:
         for _ in range(2)
     ]
     check(statuses == [200, 429], f"two logins under a quota of one: {statuses}")
+
+
+def time_out_a_connection(node: MonitoredNode) -> None:
+    """Keeps a silent connection open until the node closes it."""
+    with socket.create_connection(("127.0.0.1", node.api_port), TIMEOUT_SECONDS) as connection:
+        connection.recv(1)
 
 
 def make_traffic(nodes: list[MonitoredNode]) -> None:
@@ -137,6 +143,7 @@ def main(binary: Path, directory: Path, write: bool) -> None:
         print("a killed node raises TenureNodeDown and TenureDeadVoter")
         check_dashboard(server, partial(make_traffic, survivors))
         check_rules(server)
+        time_out_a_connection(survivors[0])
         check_reference([node.metrics() for node in survivors], write)
 
 

@@ -30,6 +30,8 @@ pub(super) struct BacklogCheck {
     /// A revision, and the time at which this node had applied it. Tombstones store no time, so
     /// their age is measured from this mark.
     mark: Option<(u64, Instant)>,
+    /// The last known number of irrevocable credentials. It is kept while they are counted again.
+    irrevocable: u64,
     age: Gauge,
 }
 
@@ -49,6 +51,9 @@ impl BacklogCheck {
 
     /// Updates the gauge and the problem. Blocks.
     pub(super) fn check(&mut self, state: &State, counts: Option<Counts>, problems: &Problems) {
+        if let Some(counts) = counts {
+            self.irrevocable = counts.get(Counted::Irrevocable);
+        }
         // Standbys track the mark too, so that a failover does not hide a backlog.
         let Ok(revision) = state.node.view().map(|view| view.revision()) else {
             return;
@@ -65,8 +70,7 @@ impl BacklogCheck {
         // A failed read is reported as a problem of its own.
         let Ok(external) = external else { return };
         self.age.set(gauge_value(cleanup.max(external).as_secs()));
-        let irrevocable = counts.map_or(0, |counts| counts.get(Counted::Irrevocable));
-        match describe(cleanup, external, irrevocable) {
+        match describe(cleanup, external, self.irrevocable) {
             Some(text) => problems.set(BACKLOG, text),
             None => problems.clear(BACKLOG),
         }

@@ -93,14 +93,17 @@ impl RecordCounter {
         let previous = self.counted.take();
         if let Ok(view) = node.view() {
             let written = self.changes.take_up_to(view.revision());
-            let counts = match previous.zip(written) {
-                Some(((old, counts), written)) if !old.is_replaced() => {
-                    self.adjust(old, counts, written).await
+            // A replaced state stays on disk until its last view is dropped.
+            let previous = previous.filter(|(old, _)| !old.is_replaced());
+            let counts = match (previous, written) {
+                (Some((old, counts)), Some(written)) => self.adjust(old, counts, written).await,
+                // The writes outran the counter, so another scan now would only add to the load.
+                (Some(_), None) => {
+                    self.postpone();
+                    None
                 }
-                _ if Instant::now() < self.retry_at => None,
-                stale => {
-                    // A replaced state stays on disk until its last view is dropped.
-                    drop(stale);
+                (None, _) if Instant::now() < self.retry_at => None,
+                (None, _) => {
                     self.export(None);
                     self.count_all(&view).await
                 }
@@ -110,6 +113,10 @@ impl RecordCounter {
         let counts = self.counted.as_ref().map(|(_, counts)| *counts);
         self.export(counts);
         counts
+    }
+
+    fn postpone(&mut self) {
+        self.retry_at = Instant::now() + Duration::from_millis(RECORD_COUNT_RETRY_MS);
     }
 
     fn export(&self, counts: Option<Counts>) {
@@ -166,7 +173,7 @@ impl RecordCounter {
         let result = spawn_blocking(read).await.ok()?.map_err(store_error);
         if let Err(StoreError::Failed(error)) = &result {
             tracing::error!(%error, "failed to count tokens and leases; retrying later");
-            self.retry_at = Instant::now() + Duration::from_millis(RECORD_COUNT_RETRY_MS);
+            self.postpone();
         }
         result.ok()
     }

@@ -34,7 +34,7 @@ impl VoterCheck {
             );
             registry.register(
                 "raft_failure_tolerance",
-                "Further voters that can fail before the cluster loses its quorum",
+                "Additional voter failures that the cluster tolerates; also 0 without a quorum",
                 check.tolerance.clone(),
             );
         });
@@ -64,8 +64,8 @@ impl VoterCheck {
             return problems.clear(DEAD_VOTER);
         }
         let text = format!(
-            "These voters do not respond: {}. Further voters that can fail before the quorum is \
-             lost: {tolerance}. Start them again, or replace them if their data is lost.",
+            "These voters do not respond: {}. Additional voter failures tolerated: \
+             {tolerance}. Start them again, or replace them if their data is lost.",
             dead.join(", ")
         );
         problems.set(DEAD_VOTER, text);

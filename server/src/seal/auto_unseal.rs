@@ -95,7 +95,7 @@ impl Sealer {
         tokio::join!(
             self.unseal_when_sealed(provider, health),
             self.rewrap_periodically(provider, problems, health),
-            renew_credentials(provider, |error| health.record(RENEW, error)),
+            renew_credentials(provider, |failed| health.record(RENEW, failed)),
         );
     }
 
@@ -122,7 +122,7 @@ impl Sealer {
         loop {
             if !self.keys.is_sealed() {
                 was_unsealed = true;
-                health.record(UNSEAL, None);
+                health.record(UNSEAL, false);
                 backoff = Backoff::default();
                 sleep(POLL_INTERVAL).await;
                 continue;
@@ -139,7 +139,7 @@ impl Sealer {
                     // Before a migration, the new provider is not expected to decrypt the key.
                     let is_migrating = matches!(self.seal_match(), Ok(SealMatch::Migration));
                     if error.reason == "SEAL_PROVIDER" && !is_migrating {
-                        health.record(UNSEAL, Some(error.message));
+                        health.record(UNSEAL, true);
                     }
                     sleep(backoff.next()).await;
                 }
@@ -179,12 +179,12 @@ impl Sealer {
 }
 
 /// Renews the provider's credentials, also while the node is sealed: it needs them to unseal.
-/// `report` receives each attempt's error, if any.
-async fn renew_credentials(provider: &dyn SealProvider, report: impl Fn(Option<String>)) {
+/// `report` receives whether each attempt failed.
+async fn renew_credentials(provider: &dyn SealProvider, report: impl Fn(bool)) {
     let mut backoff = Backoff::default();
     loop {
         let renewed = provider.renew().await;
-        report(renewed.as_ref().err().map(ToString::to_string));
+        report(renewed.is_err());
         let delay = match renewed {
             Ok(delay) => {
                 backoff = Backoff::default();

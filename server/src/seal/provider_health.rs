@@ -1,4 +1,5 @@
 //! Reports failures of the seal provider's background calls, as a metric and a health problem.
+//! Problems are public, so they omit the provider's errors, which can name accounts and keys.
 
 use std::{
     collections::BTreeMap,
@@ -26,8 +27,8 @@ pub(super) const CHECK: &str = "check";
 pub struct ProviderHealth {
     problems: Arc<Problems>,
     failures: Family<[(&'static str, &'static str); 1], Counter>,
-    /// The consecutive failures and the last error of each operation that is failing.
-    failing: Mutex<BTreeMap<&'static str, (u32, String)>>,
+    /// The consecutive failures of each operation that is failing.
+    failing: Mutex<BTreeMap<&'static str, u32>>,
 }
 
 impl ProviderHealth {
@@ -58,26 +59,26 @@ impl ProviderHealth {
             .inc();
     }
 
-    /// Records an operation's error, or `None` if it no longer fails.
-    pub(super) fn record(&self, operation: &'static str, error: Option<String>) {
+    /// Records whether an operation's latest attempt failed.
+    pub(super) fn record(&self, operation: &'static str, failed: bool) {
         let mut failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
-        let previous = failing.remove(operation).map_or(0, |(count, _)| count);
-        if let Some(error) = error {
+        let previous = failing.remove(operation).unwrap_or(0);
+        if failed {
             self.count_failure(operation);
-            failing.insert(operation, (previous.saturating_add(1), error));
+            failing.insert(operation, previous.saturating_add(1));
         }
-        let errors: Vec<_> = failing
+        let operations: Vec<_> = failing
             .iter()
-            .filter(|(_, (count, _))| *count >= FAILURES_BEFORE_PROBLEM)
-            .map(|(operation, (_, error))| format!("{operation}: {error}"))
+            .filter(|(_, count)| **count >= FAILURES_BEFORE_PROBLEM)
+            .map(|(operation, _)| *operation)
             .collect();
-        if errors.is_empty() {
+        if operations.is_empty() {
             return self.problems.clear(PROBLEM);
         }
         let text = format!(
-            "The seal provider keeps failing ({}). A sealed or restarted node may stay sealed until \
-             this is fixed.",
-            errors.join("; ")
+            "Calls to the seal provider keep failing ({}). A sealed or restarted node may stay \
+             sealed until this is fixed. See the log for the cause.",
+            operations.join(", ")
         );
         self.problems.set(PROBLEM, text);
     }

@@ -146,19 +146,16 @@ impl Sealer {
 }
 
 fn report(problems: &Problems, failures: u32, error: &Error) {
+    let (reason, error) = (error.reason, error.message.as_str());
+    tracing::warn!(
+        reason,
+        error,
+        "failed to check the stored root key; retrying"
+    );
     if failures < FAILURES_BEFORE_PROBLEM {
-        let (reason, error) = (error.reason, error.message.as_str());
-        tracing::warn!(
-            reason,
-            error,
-            "failed to check the stored root key; retrying"
-        );
         return;
     }
-    let text = format!(
-        "Failed to check or rewrap the stored root key ({}). A node that restarts may stay sealed. \
-         Do not retire old seal keys until this is fixed.",
-        error.message
-    );
+    let text = "Failed to check or rewrap the stored root key; see the log for the cause. A node that \
+                restarts may stay sealed. Do not retire old seal keys until this is fixed.";
     problems.set(PROBLEM, text);
 }

@@ -1,6 +1,6 @@
 //! Counts failed reads of the state: disk errors, checksum mismatches and records that fail to
-//! decrypt. The counter is global, because errors are converted where no node is at hand, and a
-//! process runs one node.
+//! decrypt. The counter is global, because the error conversions have no reference to the node, and
+//! a process runs only one node.
 
 use std::sync::LazyLock;
 

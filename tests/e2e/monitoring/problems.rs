@@ -94,7 +94,7 @@ fn failing_auto_unseal_is_reported() {
         fs::write(&file, [9; 32]).map_err(text)?;
         cluster.restart(0).await?;
         let node = cluster.node(0)?;
-        wait_for_problem(node, "seal_provider_failing", "(unseal: ").await?;
+        wait_for_problem(node, "seal_provider_failing", "(unseal)").await?;
         let failures = metric(node, series).await?;
         ensure(failures >= Some(3), || format!("{series} is {failures:?}"))?;
         fs::write(&file, key).map_err(text)?;

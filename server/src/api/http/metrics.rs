@@ -37,8 +37,8 @@ impl HttpCall for v1::GetMetricsRequest {
     }
 }
 
-/// Returns whether an `Accept` header names one of the types that Vault takes for a scraper's, and
-/// does not name JSON first.
+/// Returns whether an `Accept` header lists a media type that Vault treats as a Prometheus scrape,
+/// and does not list JSON before it.
 fn prefers_open_metrics(accept: &str) -> bool {
     let accept = accept.to_ascii_lowercase();
     let mut choices = accept.split(',').filter_map(|range| {
