@@ -123,7 +123,7 @@ class Load:
     def verify(self, pod: str | None = None) -> None:
         """Checks that every acknowledged key exists, and reads a sample of the values."""
         keys = {event.key for event in self.select("acknowledged")} - self.rolled_back
-        lost = {event.key for event in self.select("lost")}
+        lost = {event.key for event in self.select("lost")} - self.rolled_back
         lost |= keys - set(json.loads(self.release.cli("list", "-format=json", "load", pod=pod)))
         sample = "\n".join(random.sample(list(keys), min(len(keys), SAMPLE_SIZE)))
         command = (
