@@ -32,7 +32,6 @@ def pod_spec(*arguments: str, **container: Any) -> dict[str, Any]:
     }
     return {
         "containers": [container],
-        "restartPolicy": "Never",
         "terminationGracePeriodSeconds": 1,
         "enableServiceLinks": False,
         "securityContext": {
@@ -77,6 +76,8 @@ class Load:
             envFrom=[{"secretRef": {"name": "load"}}],
             volumeMounts=[{"name": "tls", "mountPath": "/tls"}],
         )
+        # A restarted load would write the same keys again.
+        spec["restartPolicy"] = "Never"
         spec["volumes"] = [{"name": "tls", "configMap": {"name": "load"}}]
         self.namespace.apply("Pod", "load", spec=spec)
         wait_for("the load to start", lambda: is_ready(self.namespace.get("pod", "load")))
@@ -209,7 +210,8 @@ class Application:
 
     def check_job_finishes(self) -> None:
         value = self.change_secret()
-        template = {"metadata": self.metadata(), "spec": pod_spec("print", AGENT_FILE)}
+        spec = pod_spec("print", AGENT_FILE) | {"restartPolicy": "Never"}
+        template = {"metadata": self.metadata(), "spec": spec}
         self.namespace.apply("Job", "job", "batch/v1", spec={"template": template})
         wait_for("the Job", lambda: self.namespace.get("job", "job")["status"].get("succeeded"))
         output = self.namespace.kubectl("logs", "job/job", "--container=main")
