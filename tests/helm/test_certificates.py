@@ -1,4 +1,4 @@
-"""Upgrades a release against a mock API server, which serves the Secrets of the last rendering."""
+"""Upgrades a release against a mock API server, which serves the resources of the last rendering."""
 
 import json
 import tempfile
@@ -11,10 +11,15 @@ from subprocess import run
 from chart import Rejected, Resources, render, secret_text
 
 SECRETS = ["tenure-tls", "tenure-agent-injector-tls"]
+# The resources that the chart looks up: API version and kind, by plural name.
+KINDS = {"secrets": ("v1", "Secret"), "statefulsets": ("apps/v1", "StatefulSet")}
 DISCOVERY = {
-    "kind": "APIResourceList",
-    "groupVersion": "v1",
-    "resources": [{"name": "secrets", "kind": "Secret", "namespaced": True, "verbs": ["get"]}],
+    f"/{'apis' if '/' in version else 'api'}/{version}": {
+        "kind": "APIResourceList",
+        "groupVersion": version,
+        "resources": [{"name": plural, "kind": kind, "namespaced": True, "verbs": ["get"]}],
+    }
+    for plural, (version, kind) in KINDS.items()
 }
 
 
@@ -26,7 +31,8 @@ class Certificates(unittest.TestCase):
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 path = self.path.split("?")[0]
-                body = DISCOVERY if path == "/api/v1" else test.installed.get(f"Secret/{path.split('/')[-1]}")
+                *_, plural, name = path.split("/")
+                body = test.installed.get(f"{KINDS[plural][1]}/{name}") if plural in KINDS else DISCOVERY.get(path)
                 self.send_response(200 if body else 404)
                 self.send_header("Content-Type", "application/json")
                 self.end_headers()
@@ -65,6 +71,12 @@ class Certificates(unittest.TestCase):
 
     def test_an_upgrade_changes_nothing(self) -> None:
         self.assertEqual(self.upgrade(), self.first)
+
+    def test_an_upgrade_cannot_remove_a_majority_of_the_nodes(self) -> None:
+        self.upgrade("server.ha.replicas=5")
+        self.upgrade("server.ha.replicas=3")
+        with self.assertRaisesRegex(Rejected, "from 3 nodes to 1 would lose the quorum"):
+            self.upgrade("server.standalone.enabled=true")
 
     def test_a_new_name_or_old_age_renews_the_certificate_under_the_same_ca(self) -> None:
         named = self.upgrade("tls.extraDnsNames={secrets.example.com}")

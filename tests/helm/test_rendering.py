@@ -32,6 +32,8 @@ REJECTED = [
     ("server.ha.raft.config=x", "health_address"),
     ("server.ha.disruptionBudget.maxUnavailable=2", "quorum"),
     ("server.serviceAccount.serviceDiscovery.enabled=false", "server.service.active.enabled"),
+    ("server.serviceAccount.create=false", "server.serviceAccount.name"),
+    ("server.standalone.enabled=true,server.ha.replicas=5", "server.ha.enabled"),
     ("server.service.nodePort=30000", "server.service.type"),
     ("server.backups.schedules.a.interval=1h,server.backups.schedules.a.storage_type=local", "existingClaim"),
     ("server.backups.schedules.a.aws_secret_access_key=x", "aws_secret_access_key"),
@@ -102,6 +104,13 @@ class Rendering(unittest.TestCase):
         before = template(variant("default"))
         self.assertEqual(template(render("--set", "server.ha.replicas=5")), before)
         self.assertNotEqual(template(render("--set", "server.logLevel=debug")), before)
+
+    def test_the_injector_gets_an_external_ca_and_disabled_native_sidecars(self) -> None:
+        values = "tls.secretName=external-ca,injector.agentDefaults.nativeSidecar=false"
+        resources = render("--values", str(VARIANTS["external"]), "--set", values)
+        spec = resources["Deployment/tenure-agent-injector"]["spec"]["template"]["spec"]
+        self.assertIn({"name": "AGENT_INJECT_NATIVE_SIDECAR", "value": "false"}, spec["containers"][0]["env"])
+        self.assertIn("external-ca", [volume["secret"]["secretName"] for volume in spec["volumes"]])
 
     def test_the_service_monitor_selects_every_pod_once(self) -> None:
         resources = variant("auto-unseal")

@@ -28,7 +28,7 @@ tls:
   # secret:       you provide the Secret, with the keys tls.crt, tls.key and ca.crt.
   # cert-manager: the chart creates Certificate resources.
   source: generated
-  # Default: FULLNAME-tls.
+  # Default: FULLNAME-tls. With global.externalVaultAddr, a Secret whose ca.crt agents should trust.
   secretName: ""
   # More names for a generated or cert-manager certificate, such as that of a load balancer.
   extraDnsNames: []

@@ -20,8 +20,7 @@ releases of the same name do not collide, unless the namespace is named after th
 {{- end }}
 
 {{- define "tenure.serviceAccount" -}}
-{{- $account := .Values.server.serviceAccount -}}
-{{ $account.name | default (ternary (include "tenure.fullname" .) "default" $account.create) }}
+{{ .Values.server.serviceAccount.name | default (include "tenure.fullname" .) }}
 {{- end }}
 
 {{- define "tenure.externalAddr" -}}

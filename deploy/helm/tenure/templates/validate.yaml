@@ -35,6 +35,17 @@
   {{- if and (not $ha) $server.ha.raft.config }}
     {{- fail "server.ha.raft.config needs server.ha.enabled=true" }}
   {{- end }}
+  {{- if and (not $ha) (or (ne (int $server.ha.replicas) 3) $server.ha.disruptionBudget.maxUnavailable) }}
+    {{- fail "server.ha.replicas and server.ha.disruptionBudget.maxUnavailable need server.ha.enabled=true" }}
+  {{- end }}
+  {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
+  {{- $wanted := include "tenure.replicas" . | int }}
+  {{- if le (mul $wanted 2) $current }}
+    {{- fail (printf "scaling from %d nodes to %d would lose the quorum. Check server.ha and server.standalone. If you have already removed those nodes with `tenure operator raft remove-peer`, first run `kubectl -n %s scale statefulset %s --replicas=%d`" $current $wanted .Release.Namespace $name $wanted) }}
+  {{- end }}
+  {{- if not (or $server.serviceAccount.create $server.serviceAccount.name) }}
+    {{- fail "server.serviceAccount.create=false needs server.serviceAccount.name: other pods share the default account, and would receive Tenure's permissions" }}
+  {{- end }}
   {{- if and $ha $server.service.enabled (not (include "tenure.discovery" .)) (or $server.service.active.enabled $server.service.standby.enabled) }}
     {{- fail "server.service.active.enabled and server.service.standby.enabled need server.serviceAccount.serviceDiscovery.enabled" }}
   {{- end }}

@@ -3,7 +3,7 @@
 {{- $injector := .Values.injector }}
 {{- $agent := $injector.agentDefaults }}
 {{- $address := printf "%s://%s.%s.svc:%d" (include "tenure.scheme" .) (include "tenure.fullname" .) .Release.Namespace (int .Values.server.service.port) }}
-{{- $hasCa := or .Values.tls.caConfigMap (include "tenure.tls.source" .) -}}
+{{- $hasCa := or .Values.tls.caConfigMap (include "tenure.tls.source" .) (and (include "tenure.externalAddr" .) .Values.tls.secretName) -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -63,7 +63,7 @@ spec:
               "AGENT_INJECT_VAULT_IMAGE" (include "tenure.image" (list . $injector.agentImage $injector.image .Values.server.image))
               "AGENT_INJECT_VAULT_AUTH_PATH" $injector.authPath
               "AGENT_INJECT_REVOKE_ON_SHUTDOWN" $injector.revokeOnShutdown
-              "AGENT_INJECT_NATIVE_SIDECAR" (ternary "true" "" $agent.nativeSidecar)
+              "AGENT_INJECT_NATIVE_SIDECAR" $agent.nativeSidecar
               "AGENT_INJECT_CPU_REQUEST" $agent.cpuRequest
               "AGENT_INJECT_CPU_LIMIT" $agent.cpuLimit
               "AGENT_INJECT_MEM_REQUEST" $agent.memRequest
