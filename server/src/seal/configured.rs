@@ -115,7 +115,16 @@ impl ConfiguredSeals {
             && provider.kind() == stored.provider
             && !self.is_confirmed(cluster)
         {
-            decrypt_stored_key(provider.as_ref(), stored).await?;
+            if let Err(error) = decrypt_stored_key(provider.as_ref(), stored).await {
+                // Not UNAVAILABLE: a client would resend the last share of a rekey, and never see
+                // this error.
+                let message = format!(
+                    "this node's seal cannot decrypt the cluster's root key; its seal stanza may \
+                     predate a seal migration: {}",
+                    error.message
+                );
+                return SealMatch::Mismatch(message).require_same();
+            }
             self.set_confirmed(cluster);
         }
         self.compare(cluster).require_same()

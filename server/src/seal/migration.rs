@@ -104,7 +104,6 @@ impl Sealer {
         &self,
         shared: RootKey,
         shares: &[Share],
-        is_current: bool,
     ) -> Result<(RootKey, Option<MigrationApproval>), Error> {
         let info = self.seal_info()?.ok_or_else(Error::not_initialized)?;
         if self.seals.compare(&info) != SealMatch::Migration {
@@ -120,12 +119,8 @@ impl Sealer {
             let (keys, _) = (self.decrypt_keyring(&root)?).ok_or_else(Error::not_initialized)?;
             let state = StateView(self.node.view()?);
             let view = View::new(&state, &keys.barrier);
-            let quorum = ShareQuorum::verify(&view, shares)?;
-            // A stale state may predate the raise. The commit checks the version again.
-            if is_current {
-                check_can_migrate(&view)?;
-            }
-            quorum
+            check_can_migrate(&view)?;
+            ShareQuorum::verify(&view, shares)?
         };
         // Report a broken new seal to the operator now, while the old configuration still works.
         self.new_seal().await?;
@@ -167,8 +162,8 @@ impl Sealer {
                 }
                 Err(error) => {
                     let text = format!(
-                        "This node's seal configuration is not in effect ({}). Keep the old seal \
-                         until this is fixed.",
+                        "This node's seal configuration is not in effect ({}). Keep both seals, \
+                         and restart only one node at a time, until this is fixed.",
                         error.message
                     );
                     problems.set(PROBLEM, text);

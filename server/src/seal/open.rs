@@ -82,10 +82,7 @@ impl Sealer {
         // Catching up may have applied a seal migration.
         self.check_migrate_flag(migrate)?;
         let (root, approval) = match migrate {
-            true => {
-                self.approve_migration(shared.clone(), shares, is_current)
-                    .await?
-            }
+            true => self.approve_migration(shared.clone(), shares).await?,
             false => (shared.clone(), None),
         };
         self.offer_keys(&root, |_, _| true).await?;

@@ -42,6 +42,16 @@ async fn make_active(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     .await
 }
 
+/// Keeps a node active until it has committed the migration.
+async fn commit_on(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
+    wait_until("the migration is committed", WAIT_TIMEOUT, async || {
+        make_active(cluster, index).await?;
+        let status = cluster.node(index)?.status().await.map_err(text)?;
+        ensure(!status.migration, || format!("{status:?}"))
+    })
+    .await
+}
+
 async fn expect_mismatch_problem(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     wait_until("the problem is reported", WAIT_TIMEOUT, async || {
         let problems = cluster.node(index)?.status().await.map_err(text)?.problems;
@@ -61,7 +71,7 @@ fn a_standby_that_was_down_unseals_after_each_migration() {
         cluster.node_mut(down)?.kill();
         restart_with(&mut cluster, first, &stanza).await?;
         approve(&cluster, first).await?;
-        make_active(&mut cluster, first).await?;
+        commit_on(&mut cluster, first).await?;
         // The node with the old configuration follows the migration and keeps serving.
         for index in [first, old] {
             expect_seal(&cluster, index, "static").await?;
@@ -117,7 +127,7 @@ fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
         let (old, migrated) = (0, 1);
         restart_with(&mut cluster, migrated, &(disabled(&old_seal) + &new_seal)).await?;
         approve(&cluster, migrated).await?;
-        make_active(&mut cluster, migrated).await?;
+        commit_on(&mut cluster, migrated).await?;
         expect_seal(&cluster, migrated, "transit").await?;
         expect_mismatch_problem(&cluster, old).await?;
 
@@ -127,13 +137,15 @@ fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
         wait_until("the old node rejects a rekey", WAIT_TIMEOUT, async || {
             make_active(&mut cluster, old).await?;
             let client = cluster.root_at(old)?;
+            let cancelled = client.cancel_rekey(RekeyTarget::Root, "").await;
+            cancelled.map_err(text)?;
             let started = client.start_rekey(StartRekeyRequest::default()).await;
             let (nonce, mut last) = (started.map_err(text)?.nonce, Ok(()));
             for share in cluster.keys()?.quorum() {
                 let updated = client.update_rekey(RekeyTarget::Root, &nonce, share).await;
                 last = updated.map(drop);
             }
-            expect_reason(last, "SEAL_PROVIDER")
+            expect_reason(last, "OTHER_SEAL")
         })
         .await?;
         for index in [migrated, old] {
