@@ -101,9 +101,8 @@ fn damaged_and_foreign_files_do_not_count_as_snapshots() {
 
         scenario.log("the last snapshot is truncated, and other files surround it");
         let mut content = fs::read(dir.join(&first)).map_err(text)?;
-        content.pop();
         let kept = [
-            first.clone(),
+            dated(&first, 2003),
             dated(&first, 2999),
             dated("another-00000000.snap", 2001),
             format!("{}.keep", dated(&first, 2001)),
@@ -115,6 +114,8 @@ fn damaged_and_foreign_files_do_not_count_as_snapshots() {
         for name in kept.iter().chain(&deleted) {
             fs::write(dir.join(name), &content).map_err(text)?;
         }
+        content.pop();
+        fs::write(dir.join(&first), &content).map_err(text)?;
         restart_with(&mut cluster, local(&dir, "1d", 2)).await?;
         wait_metric(&cluster, LAST_SUCCESS, |time| time > taken).await?;
         wait_until("retention", WAIT_TIMEOUT, async || {
@@ -142,14 +143,26 @@ fn a_failing_destination_is_reported_until_it_recovers() {
         let cluster = crate::start(scenario, options).await?;
         wait_metric(&cluster, FAILURES, |count| count >= 2).await?;
         wait_metric(&cluster, OVERDUE, |value| value == 1).await?;
+        // The status needs no token, so it must not reveal the destination.
+        let problems = cluster.node(0)?.status().await.map_err(text)?.problems;
+        let path = dir.display().to_string();
+        let is_revealed = problems.iter().any(|problem| problem.text.contains(&path));
+        ensure(!is_revealed, || format!("{problems:?}"))?;
         let success = metric(&cluster, 0, LAST_SUCCESS).await?;
         ensure(success.is_none(), || format!("{success:?}"))?;
 
         fs::remove_file(&dir).map_err(text)?;
         wait_metric(&cluster, OVERDUE, |value| value == 0).await?;
-        let first = wait_single_file(&dir).await?;
+        // The next snapshot may always be in progress, so only the oldest one is followed.
+        let oldest = || -> Outcome<String> {
+            let snapshots = names(&dir)?
+                .into_iter()
+                .filter(|name| name.ends_with(".snap"));
+            snapshots.min().ok_or_else(|| "no snapshot".to_owned())
+        };
+        let first = wait_until("a snapshot", WAIT_TIMEOUT, async || oldest()).await?;
         wait_until("a later snapshot replaces it", WAIT_TIMEOUT, async || {
-            let current = wait_single_file(&dir).await?;
+            let current = oldest()?;
             ensure(current > first, || current.clone())
         })
         .await

@@ -4,6 +4,7 @@
 
 mod destination;
 mod directory;
+mod history;
 mod names;
 mod report;
 mod runner;

@@ -90,7 +90,10 @@ impl Reporter {
                 let (schedule, progress) = (&runner.schedule, runner.progress().clone());
                 self.set_gauges(schedule, &progress);
                 if is_overdue(schedule.interval, &progress, activated.elapsed(), now()) {
-                    let cause = progress.error.as_deref().unwrap_or("it has not finished");
+                    let cause = match progress.has_failed {
+                        true => "the last attempt failed; see the server's log",
+                        false => "it has not finished",
+                    };
                     overdue.push(format!("snapshot {:?} is overdue: {cause}", schedule.name));
                 }
             }
@@ -130,7 +133,7 @@ fn is_overdue(interval: Duration, progress: &Progress, active_for: Duration, now
     let grace = interval.min(GRACE_MAX);
     let last = progress.last.as_ref();
     let is_late = last.is_none_or(|last| now > last.time + (interval + grace).as_secs());
-    is_late && (progress.error.is_some() || active_for > grace)
+    is_late && (progress.has_failed || active_for > grace)
 }
 
 #[cfg(test)]
@@ -155,7 +158,7 @@ mod tests {
                     name: String::new(),
                     size: 1,
                 }),
-                error: has_failed.then(String::new),
+                has_failed,
             };
             let [daily, active_for] = [24 * HOUR, active_for].map(Duration::from_secs);
             let found = is_overdue(daily, &progress, active_for, now);

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     destination::Destination,
     directory::Directory,
+    history::History,
     names::{Names, Snapshot},
     s3::S3,
 };
@@ -48,10 +49,11 @@ pub(super) fn now() -> u64 {
 /// The progress of a schedule since this node became active.
 #[derive(Clone, Default)]
 pub(super) struct Progress {
-    /// The most recent snapshot, if one is known.
+    /// The most recent verified snapshot, if one is known.
     pub last: Option<Snapshot>,
-    /// The error of the latest attempt, if it failed.
-    pub error: Option<String>,
+    /// Whether the latest attempt failed. The error is only logged, because it can name accounts and
+    /// paths, and problems are shown without authentication.
+    pub has_failed: bool,
 }
 
 /// One schedule during one activation.
@@ -59,8 +61,7 @@ pub(super) struct Runner {
     pub schedule: SnapshotSchedule,
     node: Node,
     cluster_id: [u8; 16],
-    names: Names,
-    destination: Box<dyn Destination>,
+    history: History,
     failures: Counter,
     progress: Mutex<Progress>,
 }
@@ -72,14 +73,15 @@ impl Runner {
         schedule: SnapshotSchedule,
         failures: Counter,
     ) -> Self {
+        let names = Names::new(&schedule.stem, cluster_id);
+        let destination: Box<dyn Destination> = match schedule.storage.clone() {
+            SnapshotStorage::Local(path) => Box::new(Directory(path)),
+            SnapshotStorage::S3(config) => Box::new(S3::new(*config)),
+        };
         Self {
             node,
             cluster_id,
-            names: Names::new(&schedule.stem, cluster_id),
-            destination: match schedule.storage.clone() {
-                SnapshotStorage::Local(path) => Box::new(Directory(path)),
-                SnapshotStorage::S3(config) => Box::new(S3::new(*config)),
-            },
+            history: History::new(names, destination, failures.clone()),
             schedule,
             failures,
             progress: Mutex::default(),
@@ -92,7 +94,10 @@ impl Runner {
 
     /// Runs until it is dropped.
     pub async fn run(&self) {
-        let mut last = self.retry(|| self.resume()).await;
+        let resume = || self.history.resume(now() + CLOCK_SKEW_SECONDS_MAX);
+        let resumed = self.retry(resume).await;
+        let mut last = resumed.as_ref().map(|snapshot| snapshot.time);
+        self.progress().last = resumed;
         loop {
             while last.is_some_and(|time| self.is_recent(time)) {
                 sleep(TICK).await;
@@ -101,7 +106,8 @@ impl Runner {
             last = Some(snapshot.time);
             self.progress().last = Some(snapshot.clone());
             // Retention is tried again after the next snapshot.
-            if let Err(error) = self.apply_retention(&snapshot).await {
+            let retain = self.schedule.retain;
+            if let Err(error) = self.history.apply_retention(&snapshot, retain).await {
                 self.failures.inc();
                 let name = &self.schedule.name;
                 tracing::warn!(name, error, "failed to delete old snapshots");
@@ -120,7 +126,7 @@ impl Runner {
         loop {
             let error = match timeout(ATTEMPT_TIMEOUT, attempt()).await {
                 Ok(Ok(value)) => {
-                    self.progress().error = None;
+                    self.progress().has_failed = false;
                     return value;
                 }
                 Ok(Err(error)) => error,
@@ -129,82 +135,34 @@ impl Runner {
             self.failures.inc();
             let name = &self.schedule.name;
             tracing::warn!(name, error, retry_in = ?delay, "scheduled snapshot failed");
-            self.progress().error = Some(error);
+            self.progress().has_failed = true;
             sleep(delay).await;
             delay = (delay * 2).min(self.schedule.interval).min(RETRY_DELAY_MAX);
         }
     }
 
-    async fn list(&self) -> Result<Vec<(String, u64)>, String> {
-        self.destination.list(self.names.prefix()).await
-    }
-
-    /// Finds the most recent snapshot, and returns its time if the schedule can continue from it.
-    async fn resume(&self) -> Result<Option<u64>, String> {
-        let mut snapshots = self.names.snapshots(self.list().await?);
-        snapshots.retain(|snapshot| snapshot.time <= now() + CLOCK_SKEW_SECONDS_MAX);
-        let mut resumed = None;
-        // The node that wrote it may have stopped before it verified it.
-        if let Some(newest) = snapshots.pop_if(|newest| self.is_recent(newest.time)) {
-            match self.destination.verify(&newest.name, newest.size).await {
-                Ok(()) => {
-                    resumed = Some(newest.time);
-                    snapshots.push(newest);
-                }
-                Err(error) => {
-                    self.failures.inc();
-                    let file = self.destination.locate(&newest.name);
-                    tracing::warn!(file, error, "the last snapshot is unusable; taking another");
-                }
-            }
-        }
-        self.progress().last = snapshots.pop();
-        Ok(resumed)
-    }
-
     async fn take_snapshot(&self) -> Result<Snapshot, String> {
-        let files = self.list().await?;
-        // Free the space of files that a crash left behind.
-        for (name, _) in &files {
-            if self.names.is_partial(name)
-                && let Err(error) = self.destination.delete(name).await
-            {
-                tracing::warn!(error, "failed to delete an incomplete snapshot");
-            }
+        if let Some(snapshot) = self.history.clean_up().await? {
+            let file = self.history.locate(&snapshot);
+            tracing::info!(file, "verified the snapshot of an earlier attempt");
+            return Ok(snapshot);
         }
         let time = now();
-        let name = self.names.format(time).ok_or("the clock is out of range")?;
-        if files.iter().any(|(existing, _)| *existing == name) {
-            return Err(format!("{} already exists", self.destination.locate(&name)));
-        }
         let read = (self.node).read(Consistency::Lease, Instant::now() + READ_TIMEOUT);
         let (view, _) = read.await.map_err(unreadable)?;
         let revision = view.revision();
         // A slow destination is waited for. Dropping the stream releases the view.
         let content = save_with_idle_timeout(ATTEMPT_TIMEOUT, view, self.cluster_id, ());
         let content = content.map_err(unreadable).boxed();
-        let size = self.destination.store(&name, content).await?;
-        let file = self.destination.locate(&name);
+        let snapshot = self.history.store(time, content).await?;
+        let (file, size) = (self.history.locate(&snapshot), snapshot.size);
         tracing::info!(
             file,
             size,
             revision,
             "saved and verified a scheduled snapshot"
         );
-        Ok(Snapshot { time, name, size })
-    }
-
-    async fn apply_retention(&self, verified: &Snapshot) -> Result<(), String> {
-        let (files, mut result) = (self.list().await?, Ok(()));
-        // A file that cannot be deleted does not keep the others.
-        for old in self.names.expired(files, verified, self.schedule.retain) {
-            let file = self.destination.locate(&old.name);
-            match self.destination.delete(&old.name).await {
-                Ok(()) => tracing::info!(file, "deleted an old snapshot"),
-                Err(error) => result = Err(error),
-            }
-        }
-        result
+        Ok(snapshot)
     }
 }
 
