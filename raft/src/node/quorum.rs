@@ -61,7 +61,7 @@ impl Node {
     /// wait for the next leader.
     pub fn can_serve_reads(&self) -> bool {
         self.quorum() == Quorum::Held
-            && self.has_caught_up()
+            && (self.has_caught_up() || self.is_active())
             && !self.is_disk_stalled()
             && !self.is_lagging()
     }
@@ -69,7 +69,7 @@ impl Node {
     /// Returns whether a read has succeeded since this node last was without a quorum.
     fn has_caught_up(&self) -> bool {
         let has_read = lock(&self.shared.read_confirmed_at).is_some();
-        self.is_active() || (has_read && self.core().is_some_and(|core| core.clock.is_known()))
+        has_read && self.core().is_some_and(|core| core.clock.is_known())
     }
 
     /// Records that a quorum confirmed a read which began at this boot time.
@@ -78,7 +78,8 @@ impl Node {
         *confirmed_at = (*confirmed_at).max(Some(began));
     }
 
-    /// Tries reads on an unsealed node while it has not caught up, or its leader is silent.
+    /// Tries reads on an unsealed node while it has not caught up, or its leader is silent. The
+    /// active node needs one too, so that it stays ready when it steps down.
     pub(super) async fn probe_reads(self) {
         let Some(core) = self.core() else { return };
         let timeout = self.shared.config.timing.stall_limit() * 2;

@@ -134,20 +134,24 @@ fn lost_quorum_sheds_clients_but_an_election_does_not() {
         let [survivor, other] = others(active);
         let service = Service::start(&cluster, &[survivor]).await?;
         let client = service.client(&cluster)?.with_deadline(WAIT_TIMEOUT);
-        client.lookup_self().await.map_err(text)?;
-        let killed = Instant::now();
+        let timed_read = async || {
+            let started = Instant::now();
+            client.lookup_self().await.map_err(text)?;
+            Ok::<_, String>(started.elapsed())
+        };
+        let mut longest = timed_read().await?;
         cluster.node_mut(active)?.kill();
-        client.lookup_self().await.map_err(text)?;
-        let gap = killed.elapsed();
-        scenario.log(format!("the first read after the kill took {gap:?}"));
-        // On a busy machine, the election can take long enough to count as an outage.
-        if gap < Duration::from_secs(2) {
-            while killed.elapsed() < Duration::from_secs(4) {
-                client.lookup_self().await.map_err(text)?;
-            }
-            let connections = service.connections();
-            ensure(connections == (1, 0), || format!("{connections:?}"))?;
+        let killed = Instant::now();
+        while killed.elapsed() < Duration::from_secs(4) {
+            longest = longest.max(timed_read().await?);
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        scenario.log(format!("the longest read took {longest:?}"));
+        // On a busy machine, the election can take long enough to count as an outage.
+        let (connections, was_outage) = (service.connections(), longest > Duration::from_secs(2));
+        ensure(was_outage || connections == (1, 0), || {
+            format!("{connections:?}")
+        })?;
 
         client.lookup_self().await.map_err(text)?;
         let mut request = tonic::Request::new(WatchRequest::default());

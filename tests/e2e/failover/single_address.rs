@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::service::Service;
 use crate::agent::{Agent, wait_for_new_content};
-use crate::{ALL, ensure, others, run, text, three_nodes, token_request};
+use crate::{ALL, ensure, others, run, stable_cluster, text, three_nodes, token_request};
 
 /// A client's progress, and the signal to stop it.
 #[derive(Default)]
@@ -99,7 +99,7 @@ template {
 #[test]
 fn clients_leave_a_node_that_cannot_serve() {
     run("failover::clients_leave_a_node", async |scenario| {
-        let mut cluster = three_nodes(scenario).await?;
+        let mut cluster = stable_cluster(scenario).await?;
         let active = cluster.wait_active().await?;
         let [sealed, frozen] = others(active);
         let service = Service::start(&cluster, &[sealed]).await?;
