@@ -187,6 +187,18 @@ fn renewal_stops_until_a_non_renewable_token_is_replaced() {
 }
 
 #[test]
+fn failing_token_renewal_is_reported() {
+    run("transit_seal::failing_token_renewal", async |scenario| {
+        let transit = TransitServer::start(scenario).await?;
+        std::fs::write(&transit.token_file, "hvs.unknown").map_err(text)?;
+        let cluster = transit.spawn_node(scenario).await?;
+        wait_for_problem(cluster.node(0)?, "seal_provider_failing", "(renew)").await?;
+        transit.issue_token(true).await?;
+        wait_until_resolved(cluster.node(0)?, "seal_provider_failing").await
+    });
+}
+
+#[test]
 fn a_failed_init_leaves_nothing_behind() {
     run("transit_seal::a_failed_init", async |scenario| {
         let transit = TransitServer::start(scenario).await?;
@@ -211,12 +223,9 @@ fn a_failed_init_leaves_nothing_behind() {
             text(&error)
         })?;
 
-        wait_for_problem(cluster.node(0)?, "seal_provider_failing", "(renew)").await?;
-
         // Init is repeated on the other node. This waits until both nodes are voters.
         transit.issue_token(true).await?;
         init_auto_unsealed(&mut cluster).await?;
-        wait_until_resolved(cluster.node(0)?, "seal_provider_failing").await?;
         let error = client
             .init_with(request)
             .await
