@@ -1,7 +1,7 @@
 //! The built-in policies. `root` has no text; see [`super::Policy::root`].
 
 /// The text of the `default` policy until an operator changes it. It lets a token manage itself.
-pub const DEFAULT_POLICY_TEXT: &str = r#"# A token may look at itself, renew itself and end itself.
+pub const DEFAULT_POLICY_TEXT: &str = r#"# Allow a token to look up, renew and revoke itself.
 path "auth/token/lookup-self" {
   capabilities = ["read"]
 }
@@ -14,7 +14,7 @@ path "auth/token/revoke-self" {
   capabilities = ["update"]
 }
 
-# It may ask what it may do.
+# Allow a token to look up its own capabilities.
 path "sys/capabilities-self" {
   capabilities = ["update"]
 }
@@ -23,7 +23,7 @@ path "sys/internal/ui/resultant-acl" {
   capabilities = ["read"]
 }
 
-# It may read the identity it stands for.
+# Allow a token to read its own entity.
 path "identity/entity/id/{{identity.entity.id}}" {
   capabilities = ["read"]
 }
@@ -32,7 +32,7 @@ path "identity/entity/name/{{identity.entity.name}}" {
   capabilities = ["read"]
 }
 
-# It may list its own leases, and look up and renew one of them by its id.
+# Allow a token to list its own leases, and to look up and renew them by ID.
 path "sys/leases/lookup" {
   capabilities = ["list", "update"]
 }
@@ -41,17 +41,17 @@ path "sys/leases/renew" {
   capabilities = ["update"]
 }
 
-# It may watch its own leases.
+# Allow a token to watch its own leases.
 path "sys/leases/watch-self" {
   capabilities = ["read"]
 }
 
-# It has a store of its own, which ends with it.
+# Allow a token to manage its cubbyhole, which is deleted with the token.
 path "cubbyhole/*" {
   capabilities = ["create", "read", "update", "delete", "list"]
 }
 
-# It may wrap what it knows, and open what was wrapped for it.
+# Allow response wrapping, lookup and unwrapping.
 path "sys/wrapping/wrap" {
   capabilities = ["update"]
 }
@@ -64,7 +64,7 @@ path "sys/wrapping/unwrap" {
   capabilities = ["update"]
 }
 
-# It may hash.
+# Allow the hash tool.
 path "sys/tools/hash" {
   capabilities = ["update"]
 }
@@ -73,7 +73,7 @@ path "sys/tools/hash/*" {
   capabilities = ["update"]
 }
 
-# It may sign in elsewhere with its identity, where the provider lets it.
+# Allow OIDC provider authorization requests.
 path "identity/oidc/provider/+/authorize" {
   capabilities = ["read", "update"]
 }
@@ -81,7 +81,7 @@ path "identity/oidc/provider/+/authorize" {
 
 /// The policy of wrapping tokens, which can only unwrap, look up, rewrap or discard their response.
 /// It cannot be changed or attached to another token.
-pub const RESPONSE_WRAPPING_POLICY_TEXT: &str = r#"# A wrapping token opens its answer, once.
+pub const RESPONSE_WRAPPING_POLICY_TEXT: &str = r#"# A wrapping token can unwrap its response once.
 path "sys/wrapping/unwrap" {
   capabilities = ["update"]
 }
@@ -94,7 +94,7 @@ path "sys/wrapping/rewrap" {
   capabilities = ["update"]
 }
 
-# Clients of old read it here.
+# Legacy clients read the response from the cubbyhole.
 path "cubbyhole/response" {
   capabilities = ["read"]
 }

@@ -48,7 +48,7 @@ fn check_in_time(commit_by: &str) -> String {
         &[variable("commit_by", "float8", commit_by)],
         "IF current_setting('tenure.transaction', true) IS DISTINCT FROM 'open' THEN
 RAISE EXCEPTION 'the statements must not end the transaction that they run in'; END IF;
-IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'it took too long'; END IF;",
+IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'the transaction exceeded its commit deadline'; END IF;",
     )
 }
 
@@ -61,7 +61,7 @@ pub(super) fn create(statements: &Statements, mark: &str, commit_by: &str) -> Ze
     ];
     let before = format!(
         "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
-RAISE EXCEPTION 'there is a user of this name already' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
+RAISE EXCEPTION 'a user with this name already exists' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
     );
     // An admin that creates users through a function may not be allowed to comment on them.
     let after = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
