@@ -10,7 +10,7 @@ use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant, sleep};
 
 use super::{Core, Node, background::TICK, sample::SAMPLE_AGE_MAX};
-use crate::reads::Consistency;
+use crate::{options::Timing, reads::Consistency};
 
 /// The quorum counts as lost after this long without evidence of one. A normal election is shorter.
 pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;
@@ -47,7 +47,7 @@ impl Node {
         let mut seen_at = lock(&self.shared.quorum_seen_at);
         *seen_at = (*seen_at).max(self.leader_quorum_seen_at(core));
         match *seen_at {
-            Some(at) if now.saturating_sub(at) <= QUORUM_SILENCE_MAX => Quorum::Held,
+            Some(at) if now.saturating_sub(at) <= silence_max(&self.shared.config.timing) => Quorum::Held,
             _ => {
                 // The node may fall behind, so only a later read shows that it has caught up.
                 *lock(&self.shared.read_confirmed_at) = None;
@@ -154,6 +154,27 @@ impl Node {
     }
 }
 
+/// Returns [`QUORUM_SILENCE_MAX`], extended if heartbeats are configured to be so rare that a
+/// healthy cluster would exceed it.
+fn silence_max(timing: &Timing) -> Duration {
+    QUORUM_SILENCE_MAX.max(Duration::from_millis(timing.heartbeat_ms.saturating_mul(3)))
+}
+
 fn lock(time: &Mutex<Option<Duration>>) -> MutexGuard<'_, Option<Duration>> {
     time.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rare_heartbeats_extend_the_tolerated_silence() {
+        assert_eq!(silence_max(&Timing::default()), QUORUM_SILENCE_MAX);
+        let rare = Timing {
+            heartbeat_ms: 4_000,
+            ..Timing::default()
+        };
+        assert_eq!(silence_max(&rare), Duration::from_secs(12));
+    }
 }
