@@ -41,12 +41,14 @@ pub const STREAM_READ_AHEAD_BYTES: usize = 64 << 10;
 /// authentication, and excess requests are rejected. Decoding may copy a message, so memory use can
 /// be twice this.
 pub const REQUEST_BODIES_BYTES_MAX: usize = 128 << 20;
-/// Bytes of each message that are not counted, so that ordinary requests still work while large
-/// ones are rejected. The in-flight request limit bounds their total.
+/// Bytes of each request message that do not count toward [`REQUEST_BODIES_BYTES_MAX`], so that
+/// ordinary requests still work while large ones are rejected. The in-flight request limit bounds
+/// their total.
 pub const REQUEST_BYTES_FREE: usize = 4 << 10;
 /// Maximum bytes of responses and stream messages that wait to be read, over all listeners.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
-/// Bytes of each response that are not counted. [`OPEN_CALLS_MAX`] bounds their total.
+/// Bytes of each response that do not count toward [`RESPONSE_BYTES_MAX`]. [`OPEN_CALLS_MAX`]
+/// bounds their total.
 pub const RESPONSE_BYTES_FREE: usize = 4 << 10;
 /// Responses up to this size may use [`SHORT_RESPONSES_RESERVE_BYTES`].
 pub const SHORT_RESPONSE_BYTES: usize = 64 << 10;
@@ -81,7 +83,8 @@ pub const CONNECTION_AGE_GRACE_MS: u64 = 60_000;
 pub const DRAIN_MS_MAX: u64 = 10_000;
 /// Time that a connection which is still opening at shutdown has to deliver its first request.
 pub const OPENING_GRACE_MS: u64 = 500;
-/// Time after which a node that sheds its clients closes connections that get no response.
+/// While a node is shedding clients (asking them to reconnect to another node), it closes a
+/// connection after this long without a response that could carry the request to reconnect.
 pub const SHED_IDLE_MS: u64 = 1_000;
 /// Interval of HTTP/2 keep-alive pings on a silent connection.
 pub const HTTP2_PING_INTERVAL_MS: u64 = 30_000;

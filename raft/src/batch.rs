@@ -186,7 +186,8 @@ impl Sequencer {
         self.submit_with(txn, None, deadline).await
     }
 
-    /// Like [`Self::submit`], but `swap_in` first replaces the state and then stops the sequencer.
+    /// Like [`Self::submit`], but if `restore` is set, the staged backup replaces the state before
+    /// the transaction is applied, and the sequencer then stops.
     ///
     /// # Errors
     /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.

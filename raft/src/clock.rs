@@ -1,19 +1,21 @@
 //! Cluster time: replicated milliseconds since the Unix epoch that never stop or move backwards. A
 //! TTL measured in cluster time closely matches real elapsed time.
 //!
-//! It advances with a monotonic clock that includes suspend time. The median of the voters' wall
-//! clocks only corrects it, so one wrong clock has no effect, even on the active node:
+//! Cluster time advances with a monotonic clock that includes suspend time. The median of the
+//! voters' wall clocks is only used to correct it, so one wrong clock has no effect, even on the
+//! active node:
 //!
 //! - Small differences, and any amount by which cluster time is ahead, are corrected by running 5%
-//!   faster or slower.
+//!   faster or slower (slewing).
 //! - If the median is far ahead, either time passed unobserved (a paused machine) or the clocks are
 //!   wrong. Cluster time jumps forward only if the difference persists. It jumps, rather than
 //!   slews, so that expired tokens and leases do not stay valid.
-//! - During a full outage, only the wall clocks measure time. The first leader resumes at the
-//!   offset from them that the last entry recorded. A positive offset is dropped if the wall clocks
-//!   have since passed cluster time, because they may have been corrected: extending a TTL by at
-//!   most the downtime is safer than expiring it early. A boot clock would not help, since a clock
-//!   adjustment and a pause look the same to it.
+//! - While the whole cluster is down, only the wall clocks measure time. Each log entry therefore
+//!   records the offset between cluster time and the median, and the first leader after an outage
+//!   resumes at the median plus that offset. A positive offset is dropped if the wall clocks have
+//!   since passed cluster time, because they may have been corrected: extending a TTL by at most
+//!   the downtime is safer than expiring it early. A boot clock would not help, because it cannot
+//!   distinguish a clock adjustment from a paused machine.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -76,22 +78,24 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// This node's estimate of cluster time. The active node writes it into entries. On other nodes it
-/// is a lower bound, anchored by entries and ReadIndex responses.
+/// This node's estimate of cluster time. The active node writes it into log entries. On other nodes
+/// it is a lower bound, advanced by the times in log entries and ReadIndex responses.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
     state: Mutex<Anchor>,
 }
 
+/// Cluster time was `base_ms` at boot time `base_boot`, and advances from there at `rate`.
 struct Anchor {
     base_ms: u64,
     base_boot: Duration,
     rate: u64,
-    /// Last observed cluster time minus the median; 0 until cluster time is known.
+    /// Last observed cluster time minus the median of the voters' wall clocks; 0 until cluster time
+    /// is known.
     ahead_ms: i64,
     /// Last observed local wall clock minus the median.
     skew_ms: i64,
-    /// Boot time since which the median has been far ahead.
+    /// Boot time since which the median has been more than [`SLEW_MAX_MS`] ahead of cluster time.
     far_since: Option<Duration>,
     continuity: Continuity,
 }
@@ -101,7 +105,8 @@ struct Anchor {
 enum Continuity {
     /// The process has just started. The state's time is only a lower bound.
     Unknown,
-    /// No other node knows the time. Resume at this offset from the median, once there is one.
+    /// This node is the first leader after a full outage. Cluster time resumes at this offset from
+    /// the median, once a majority of the wall clocks is known.
     Resuming(i64),
     /// Cluster time is known.
     Running,
@@ -175,8 +180,8 @@ impl ClusterClock {
         self.lock().continuity = Continuity::Running;
     }
 
-    /// Returns whether cluster time is known. If not, there is only the state's time, and the whole
-    /// cluster may have been down since.
+    /// Returns whether cluster time is known. If not, the clock has only the time of the last
+    /// applied entry, and the whole cluster may have been down since then.
     pub fn is_known(&self) -> bool {
         self.lock().continuity == Continuity::Running
     }
@@ -191,8 +196,9 @@ impl ClusterClock {
         }
     }
 
-    /// Corrects the clock from the `known` wall clocks of the cluster's `voters`, including this
-    /// node's if it votes. Does nothing without a majority.
+    /// Corrects the clock from `wall_times`, the known wall clock readings of the voters (including
+    /// this node, if it votes). `voters` is the total number of voters. Does nothing unless a
+    /// majority of the readings is known.
     pub fn observe(&self, known: &[u64], voters: usize) {
         let median = majority_reached(known, voters);
         let (wall, boot) = (self.wall.wall_ms(), self.wall.boottime());
@@ -244,7 +250,7 @@ impl ClusterClock {
     }
 
     /// Returns the offset to record in entries: [`Self::ahead_ms`], or 0 if it is within
-    /// [`NEAR_MS`].
+    /// [`SLEW_MAX_MS`].
     pub fn far_ahead_ms(&self) -> i64 {
         let ahead_ms = self.ahead_ms();
         match ahead_ms.unsigned_abs() > NEAR_MS {
@@ -309,7 +315,7 @@ mod tests {
     }
 
     /// Advances time by `ms`, with three wall clocks `ahead_ms` ahead of true time, which starts at
-    /// `T`.
+    /// `START_MS`.
     fn advance(fake: &FakeClock, clock: &ClusterClock, ms: u64, ahead_ms: i64) {
         for step in 0..ms.div_ceil(500) {
             let passed = 500.min(ms - step * 500);
@@ -363,7 +369,7 @@ mod tests {
     fn full_outage_is_counted() {
         for ahead in [0, 3_600_000, -3_600_000] {
             let (fake, clock) = started();
-            // Ten minutes after the last entry, by clocks that are as wrong as they were.
+            // Ten minutes after the last entry. The wall clocks still have the same offset.
             let wall = (T + 600_000).saturating_add_signed(-ahead);
             fake.boot.store(7, Ordering::Relaxed);
             clock.observe(&[wall; 3], 3);
@@ -398,23 +404,26 @@ mod tests {
             // No adjustment. If the clocks are wrong, cluster time is equally wrong.
             (0, 0, 10, 10),
             (0, 0, 120, 120),
-            // Both were behind true time. The correction looks like downtime, hence 70 and 180.
+            // Cluster time and the wall clocks were both behind true time. The correction looks
+            // like downtime, hence 70 and 180.
             (0, 60, 10, 70),
             (0, 60, 120, 180),
-            // Both were ahead. The correction hides downtime, but never more than there was.
+            // Both were ahead of true time. The correction hides downtime, but cluster time never
+            // moves backwards.
             (0, -60, 10, 0),
             (0, -60, 120, 60),
             // Cluster time was known to be ahead, and the clocks were corrected.
             (60, 60, 10, 10),
             (60, 60, 120, 120),
-            // No correction. After an hour the second case looks like one, so nothing expires
-            // early.
+            // Cluster time was ahead, and the clocks were not corrected. A downtime of over an hour
+            // looks like a correction, so the offset is dropped and nothing expires early.
             (60, 0, 10, 10),
             (60, 0, 120, 60),
             // The clocks had just jumped ahead, and cluster time had not followed yet.
             (-60, 0, 10, 10),
             (-60, 0, 120, 120),
-            // The missing time is a persistent difference, so cluster time soon jumps.
+            // The clocks had jumped ahead and were set back during the outage. The uncounted hour
+            // remains as a persistent difference, so cluster time soon jumps forward.
             (-60, -60, 10, 0),
             (-60, -60, 120, 60),
         ];

@@ -28,7 +28,8 @@ pub const LOG_CACHE_BYTES_MAX: usize = 16 << 20;
 /// The log is purged down to this size, as far as a snapshot covers it, even if that leaves fewer
 /// entries than configured.
 pub const TRAILING_LOG_BYTES: u64 = 128 << 20;
-/// A follower may postpone a purge until the log reaches this size. Then it gets a snapshot.
+/// A lagging follower may postpone a log purge until the log reaches this size. Then the log is
+/// purged anyway, and the follower is sent a snapshot.
 pub const LOG_BYTES_MAX: u64 = 384 << 20;
 /// Maximum appends and votes that share one fsync.
 pub const LOG_SYNC_JOBS_MAX: usize = 1024;
@@ -80,8 +81,8 @@ pub const JOIN_CALLS_MAX: usize = 64;
 pub const JOIN_MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Minimum interval between membership queries triggered by calls from unknown keys.
 pub const MEMBERSHIP_QUERY_INTERVAL_MS: u64 = 1_000;
-/// Minimum time that an append stream waits for a response while its follower receives no bytes.
-/// Heartbeats use another connection and have their own timeout.
+/// An append stream times out after at least this long without a response, unless the follower is
+/// still receiving bytes. Heartbeats use another connection and have their own timeout.
 pub const APPEND_STALL_MS: u64 = 2_500;
 /// Timeout for installing a fully received snapshot.
 pub const SNAPSHOT_INSTALL_MS: u64 = 120_000;
@@ -100,11 +101,11 @@ pub const SNAPSHOT_FILES_MAX: u64 = 1 << 20;
 pub const BACKUP_FRAME_BYTES: usize = 64 << 10;
 /// Maximum payload size of one frame. It fits the largest record with its overhead.
 pub const BACKUP_FRAME_BYTES_MAX: usize = TRANSACTION_BYTES_MAX + BACKUP_FRAME_BYTES + (64 << 10);
-/// A restore continues between one and two of these gaps above the highest revision in the cluster
-/// and in the file. The source cluster can commit this many transactions (years' worth) after the
-/// backup before one of its revisions could be mistaken for a restored one, and there is room for
-/// millions of restores. The exact distance is random, so that two restores of one file do not
-/// reuse revisions.
+/// After a restore, revisions continue one to two times this gap above the highest revision in the
+/// cluster and in the backup file. The source cluster would have to commit this many transactions
+/// (years' worth) after the backup before one of its revisions could be mistaken for a restored
+/// one, and a `u64` still has room for millions of restores. The exact distance is random, so that
+/// two restores of one file do not reuse revisions.
 pub const RESTORE_REVISION_GAP: u64 = 1 << 40;
 /// Backup frames read ahead of the stream.
 pub const BACKUP_FRAMES_QUEUED: usize = 2;

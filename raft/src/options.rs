@@ -19,7 +19,8 @@ pub struct Timing {
     pub heartbeat_ms: u64,
     /// Minimum election timeout in milliseconds.
     pub election_min_ms: u64,
-    /// Maximum election timeout in milliseconds. This is also the leader lease that voters promise.
+    /// Maximum election timeout in milliseconds. This is also the leader lease: after hearing from
+    /// the leader, a voter rejects other candidates for this long.
     pub election_max_ms: u64,
 }
 
@@ -35,8 +36,9 @@ impl Default for Timing {
     }
 }
 
-/// Upper bound of the read lease, whatever voters promise. A voter that restarts waits out only the
-/// lease of its new configuration, which is 500 ms after a rollback to an earlier release.
+/// Upper bound of the read lease, even if the voters grant longer leases. After a restart, a voter
+/// abstains from voting only for the lease period of its new configuration, which is 500 ms after a
+/// rollback to an earlier release.
 const READ_LEASE_MAX: Duration = Duration::from_millis(300);
 
 /// Shortens a lease to allow for clocks that run at different rates.
@@ -50,8 +52,8 @@ impl Timing {
         Duration::from_millis(self.election_max_ms)
     }
 
-    /// Returns how old a quorum's acknowledgement may be for a lease read, given the shortest lease
-    /// that another voter promises.
+    /// Returns how old a quorum's acknowledgement may be for a lease read, given the shortest
+    /// leader lease that any other voter grants.
     pub fn read_lease(&self, shortest_promise: Duration) -> Duration {
         self.safe_lease()
             .min(with_margin(shortest_promise))

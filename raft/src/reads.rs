@@ -204,8 +204,9 @@ pub struct ReadConfirmer {
     pub suspend: Arc<SuspendWatch>,
 }
 
-/// Detects system suspend. The runtime's clock excludes suspend time, so an earlier acknowledgement
-/// would look recent. Lease reads are unsafe for one lease period afterwards.
+/// Detects system suspend. The runtime's clock does not advance during a suspend, so a quorum
+/// acknowledgement from before it would still look recent. Lease reads are therefore unsafe for one
+/// lease period afterwards.
 #[derive(Default)]
 pub struct SuspendWatch(Mutex<Option<(Duration, Instant)>>);
 
@@ -223,7 +224,8 @@ impl SuspendWatch {
     }
 }
 
-/// The two clocks are read one after the other, so smaller differences are noise.
+/// Suspend time is the difference between two clocks that are read one after the other, so an
+/// increase of up to this much is measurement error.
 const SUSPEND_NOISE: Duration = Duration::from_millis(5);
 
 impl ReadConfirmer {
@@ -284,7 +286,8 @@ impl ReadConfirmer {
             && let Some(lease) = self.read_lease()
         {
             let point = self.confirm(lease_read(lease, self.wait())).await?;
-            // The acknowledgement that was used may have come with a shorter promise.
+            // Check the lease again: a voter may have reported a shorter lease in the very
+            // acknowledgement that confirmed this read.
             if self.read_lease() >= Some(lease)
                 && !self.suspend.suspended_within(self.timing.lease())
             {
@@ -294,7 +297,8 @@ impl ReadConfirmer {
         self.confirm(quorum_read(self.wait())).await
     }
 
-    /// Returns the read lease, or `None` if a voter has not reported the lease that it promises.
+    /// Returns how long a quorum acknowledgement is valid for lease reads, or `None` if a voter has
+    /// not reported the leader lease that it grants.
     fn read_lease(&self) -> Option<Duration> {
         let metrics = self.raft.server_metrics();
         let stored = metrics.borrow_watched().membership_config.clone();

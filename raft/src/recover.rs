@@ -172,7 +172,7 @@ impl Survivor {
     /// Durably makes this node the only member.
     ///
     /// As after a restore, revisions continue far above any that the lost members may have used.
-    /// `marks` are written at the first new revision.
+    /// The caller's `writes` are applied at the first new revision.
     ///
     /// # Errors
     /// Fails on a disk error. The recovery can be retried.
@@ -210,7 +210,7 @@ impl Survivor {
             .blocking_append(entries)
             .await
             .map_err(io::Error::other)?;
-        // Stop trusting the members listed in this file.
+        // Remove the member list saved at join time, so that those members are no longer trusted.
         files::remove_file_if_there(&self.data_dir.join(FIRST_MEMBERS_FILE))?;
         self.log.close();
         Ok(())

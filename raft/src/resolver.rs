@@ -17,7 +17,8 @@ use crate::{
     types::Revision,
 };
 
-/// Keys and ranges in the window. A transaction that read before the oldest of them conflicts.
+/// Maximum keys and ranges in the window. A transaction that read before the oldest of them
+/// conflicts.
 pub const WINDOW_WRITES_MAX: usize = 200_000;
 
 /// Recent writes by key.

@@ -31,7 +31,8 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     // appends.
     options.set_manual_wal_flush(true);
     // A power failure can corrupt the unsynced tail or leave holes in it. Recovery keeps everything
-    // before the first hole, and the marker then verifies that no *synced* record was lost.
+    // before the first hole, and the log's marker file then verifies that no *synced* record was
+    // lost.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_write_buffer_size(LOG_MEMTABLE_BYTES);
     // Absorb a burst while older memtables are flushed.

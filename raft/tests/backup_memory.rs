@@ -71,8 +71,8 @@ async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
     }
     let dir = TempDir::new().expect("dir");
     fill_in_child_process(dir.path());
-    let swap_in = fs::read(dir.path().join("swap")).expect("swap");
-    let swap_in = SwapIn::decode(swap_in.as_slice()).expect("swap");
+    let swap_in = fs::read(dir.path().join("swap")).expect("read the restore message");
+    let swap_in = SwapIn::decode(swap_in.as_slice()).expect("decode the restore message");
     let index = fs::read_to_string(dir.path().join("index")).expect("index");
     let index = index.parse().expect("a number");
 
@@ -90,7 +90,7 @@ async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
         assert!(bytes > STATE_BYTES, "{bytes}");
     })
     .await;
-    assert_bounded_memory("swap", async {
+    assert_bounded_memory("restore", async {
         apply(&mut machine, entry(index, Vec::new(), Some(swap_in))).await;
     })
     .await;

@@ -54,12 +54,14 @@ fn parse(value: &Value, max: u32) -> Result<Mode, String> {
     };
     let bits = bits.ok_or_else(invalid)?;
     let mode = match (bits, octal) {
-        // As decimals, these would be unusual modes. Those from 512 on would set the sticky bit.
+        // Read as decimal, these numbers would be unusual modes (from 512 on they would set the
+        // sticky bit), so they are read as octal.
         (400 | 440 | 444 | 512..=7777, Some(octal)) if octal != bits => Mode {
             bits: octal,
             lacks_zero: true,
         },
-        // 500 could mean 0500 or 0764. 420 is the usual way to write 0644 in JSON.
+        // Reject a number that is private as octal but world-accessible as decimal: 500 could mean
+        // 0500 or 0764. The exception is 420, the usual way to write 0644 in JSON.
         (_, Some(octal)) if bits != 420 && octal & OTHERS == 0 && bits & OTHERS != 0 => {
             return Err(format!(
                 "the number {text} is ambiguous; write \"0{octal:o}\", or \"0{bits:o}\" to give all users access"

@@ -283,7 +283,8 @@ where
         activity: &Activity,
         step: impl Future<Output = std::io::Result<T>>,
     ) -> std::io::Result<Option<T>> {
-        // The client may have finished its side of the handshake, and sent a request.
+        // At shutdown, allow a short grace period: the client may have finished its side of the
+        // handshake and already sent a request.
         let stopped = async {
             self.draining.cancelled().await;
             tokio::time::sleep(Duration::from_millis(OPENING_GRACE_MS)).await;

@@ -70,7 +70,8 @@ impl ConnInfo {
         Some(HealthWatchSlot { _permit })
     }
 
-    /// Returns the connection as the preemptible holder of its calls' slots.
+    /// Returns the connection's activity, which the limiter uses to preempt (close) the connection
+    /// when other clients need its calls' slots.
     pub(super) fn holder(&self) -> Arc<Activity> {
         Arc::clone(&self.activity)
     }
@@ -330,7 +331,8 @@ where
                 connection.as_mut().graceful_shutdown();
                 force_close_at = Some(Instant::now() + IDLE_GRACE);
             }
-            // Calls in progress are not interrupted: the idle and age limits still apply.
+            // The node wants its clients to reconnect elsewhere. Calls in progress are not
+            // interrupted: the idle and age limits still apply.
             () = &mut shed => connection.as_mut().graceful_shutdown(),
             () = &mut stopped => {
                 connection.as_mut().graceful_shutdown();

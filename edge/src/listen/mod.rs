@@ -100,7 +100,7 @@ impl ClientListener {
         })
     }
 
-    /// Makes the listener shed its clients when `shedding` says so.
+    /// Makes the listener ask its clients to reconnect elsewhere whenever `shedding` is active.
     #[must_use]
     pub fn with_shedding(self, shedding: Shedding) -> Self {
         Self { shedding, ..self }

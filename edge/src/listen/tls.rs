@@ -258,7 +258,8 @@ fn build(files: &TlsFiles) -> Result<Loaded, TlsError> {
     })
 }
 
-/// Reads a certificate's validity period. A certificate that only TLS can parse is still served.
+/// Reads a certificate's validity period. If the X.509 parser rejects a certificate that rustls
+/// accepts, the certificate is still served.
 fn validity(der: &[u8]) -> Option<CertificateValidity> {
     let certificate = Certificate::from_der(der).inspect_err(|error| {
         tracing::warn!(%error, "failed to parse a certificate in tls_cert_file; its expiry is not monitored");

@@ -51,7 +51,9 @@ struct Message {
 #[derive(Debug)]
 struct WindowCount {
     since: Instant,
+    /// The number of lines written.
     written: u32,
+    /// The number of lines suppressed, which the log reports in the `left_out` field.
     left_out: u64,
 }
 

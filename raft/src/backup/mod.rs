@@ -4,7 +4,7 @@
 //!
 //! - [`mod@format`]: the file format, with an incremental encoder and decoder.
 //! - [`save()`]: streams a view as frames.
-//! - [`staging`]: stores a file's chunks until a restore swaps them in.
+//! - [`staging`]: stores a file's chunks until the restore is activated.
 
 mod format;
 mod save;

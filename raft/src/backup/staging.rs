@@ -1,6 +1,6 @@
-//! Storage for a backup's chunks until a restore swaps them in. Chunks have their own key tag and
-//! are replicated through the log, so a node that was down receives them too. The swap does not
-//! copy them to the new generation.
+//! Stores the chunks of an uploaded backup until the restore is activated, which replaces the state
+//! with the backup's records. Chunks have their own key tag and are replicated through the log, so
+//! a node that was down receives them too. Activation does not copy them to the new state database.
 
 use bytes::Bytes;
 

@@ -172,7 +172,8 @@ impl Task {
         batch.bytes += txn.size_bytes();
         batch.raise_cluster_version = batch.raise_cluster_version.max(txn.raise_cluster_version);
         let mut ops = txn.ops;
-        // Apply assigns the same revision, because the entry carries its first revision.
+        // The state machine assigns the same revision when it applies the entry, because the entry
+        // carries its first revision.
         ops.extend(txn.at_revision.into_iter().map(|row| row.put(revision)));
         self.resolver.record(revision, &ops);
         batch.replies.push((reply, revision));

@@ -96,8 +96,9 @@ impl LogStore {
         self.inner.watch.pending_for()
     }
 
-    /// Repairs a log whose first live entry was deleted by a purge of an earlier release: purges up
-    /// to `snapshot`, the last entry of the node's snapshot, if that covers the missing entry.
+    /// Repairs a log damaged by a bug in an earlier release, where a purge could also delete the
+    /// first entry after the purge point. If `snapshot`, the last entry of the node's snapshot,
+    /// covers the missing entry, purges the log up to `snapshot`.
     pub async fn repair_purge(&self, snapshot: Option<LogId>) -> io::Result<()> {
         let purged = self.inner.memory().purged;
         let (Some(purged), Some(upto)) = (purged, snapshot) else {

@@ -1,5 +1,6 @@
-//! The thread that makes the log durable. It drains the queue, fsyncs once, updates the marker, and
-//! only then notifies the waiters. It also handles truncation and purges, to keep them in order.
+//! The thread that makes the log durable. It drains the queue, fsyncs once, updates the marker (a
+//! separate file that records the last durable log ID and vote, to detect lost writes), and only
+//! then notifies the waiters. It also handles truncation and purges, to keep them in order.
 //!
 //! After a failed fsync it rejects every job: the disk's content is unknown, and a retry could
 //! report success for bytes that were dropped.
@@ -43,7 +44,8 @@ pub(super) enum Job {
         beyond_end: bool,
         done: Done,
     },
-    /// Raise the marker to an entry that the log has lost.
+    /// Record in the marker an acknowledged entry that the log has lost, so that the log fails to
+    /// open from now on.
     MarkReverted { acknowledged: LogId, done: Done },
     /// Exit the thread.
     Stop,
@@ -248,7 +250,8 @@ impl SyncThread {
         Ok(())
     }
 
-    /// Completes a purge. One beyond the end of the log (after a snapshot install) moves the marker.
+    /// Completes a purge. If the purge point is beyond the end of the log (after a snapshot
+    /// install), the marker advances to it.
     fn purge(&mut self, upto: LogId, beyond_end: bool) -> io::Result<()> {
         // Deleting files is immediate and permanent, so the purge point must be durable first.
         let mark = self.marker.mark();
@@ -267,7 +270,7 @@ impl SyncThread {
         Ok(())
     }
 
-    /// Runs `work` unless an earlier job failed. Any failure is permanent.
+    /// Runs `operation` unless an earlier job failed. Any failure is permanent.
     fn guarded(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
         if let Some(failure) = &self.failed {
             return Err(io::Error::other(failure.clone()));

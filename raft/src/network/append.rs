@@ -162,8 +162,9 @@ struct Session<'s, S> {
 }
 
 impl<S> Session<'_, S> {
-    /// Returns the next response. While one is outstanding, it or more received bytes must be
-    /// reported within the stall limit. An idle stream has no timeout.
+    /// Returns the next response. While a response is outstanding, the stream times out after
+    /// `stall_timeout` unless the follower reports that it is still receiving bytes. An idle stream
+    /// has no timeout.
     async fn next(&mut self) -> Option<AppendResult> {
         loop {
             if *self.sent.borrow_and_update() > self.received {

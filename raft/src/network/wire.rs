@@ -169,7 +169,8 @@ pub(crate) fn transfer_response_to_proto(
     }
 }
 
-/// A rejection is sent as a string. openraft only logs the error, so one variant stands for all.
+/// Converts a leadership transfer response. The wire carries a rejection only as a string. openraft
+/// only logs the error, so every rejection is mapped to `LogNotFlushed`.
 pub(crate) fn transfer_response_from_proto(
     response: &internal::TransferLeaderResponse,
     request: &TransferLeaderRequest<TypeConfig>,

@@ -1,5 +1,6 @@
-//! Activation of a leader: commits the opening entry, then runs the sequencer. A leader that is not
-//! active proposes no commands.
+//! Activation of a leader. The leader commits an "opening entry", an empty command that guarantees
+//! that all earlier entries are applied, and then starts the sequencer, which batches transactions
+//! into log entries. A leader that is not active proposes no commands.
 
 use std::{
     collections::BTreeSet,
@@ -185,7 +186,8 @@ impl Node {
         }
     }
 
-    /// Resolves once this node is found not to be active, after one lease at the earliest.
+    /// Resolves once this node is no longer active. The first check is after one leader lease
+    /// period.
     async fn unable_to_commit(&self) {
         let lease = self.shared.config.timing.lease();
         tokio::time::sleep(lease).await;

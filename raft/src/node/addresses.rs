@@ -30,9 +30,10 @@ impl Node {
         }
     }
 
-    /// Returns the address to announce to `peer`. That is the configured one, unless it is a DNS
-    /// name and the peer responds but has not connected back. The name may then resolve to an earlier
-    /// address, as it does for a while after a pod restarts, so the IP address is announced.
+    /// Returns the address to announce to `peer`, which is normally the configured one. If that is
+    /// a DNS name and the peer responds but has not connected back, the name may still resolve to
+    /// an old IP address, as it does for a while after a pod restarts. This node's IP address is
+    /// then announced instead.
     pub(super) fn address_to_announce(&self, core: &Core, peer: NodeId) -> String {
         let (config, peers) = (&self.shared.config, &self.shared.peers);
         let is_name = config.peer_address.parse::<SocketAddr>().is_err();
@@ -52,7 +53,8 @@ impl Node {
         others.any(|id| id != core.identity.node_id && self.recent_sample(core, id).is_none())
     }
 
-    /// Returns `listed` with the addresses that the member most recently reported.
+    /// Returns the membership record `listed`, updated with the addresses that the member most
+    /// recently reported.
     pub(super) fn with_current_addresses(
         &self,
         core: &Core,

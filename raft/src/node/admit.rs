@@ -360,8 +360,8 @@ mod tests {
         assert_eq!(result, Err(Code::PermissionDenied));
         let result = join(&node, "alone", "a", secret).await;
         assert_eq!(result, Err(Code::AlreadyExists));
-        // Use another key, as an emptied data directory would: a token always readmits its first
-        // key.
+        // Use a new key, as a node with an emptied data directory would. With the same key, even a
+        // used token would be accepted, so the test would prove nothing.
         assert_eq!(join(&node, "other", "b", secret).await, Ok(2));
         let result = join(&node, "third", "c", secret).await;
         assert_eq!(result, Err(Code::PermissionDenied));

@@ -26,7 +26,7 @@ pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 const POLL_WAIT: Duration = Duration::from_secs(1);
 /// Interval of the remaining periodic tasks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
-/// The first voter stands for election this long after a dead leader's lease has expired.
+/// The voter with the lowest ID campaigns this long after a dead leader's lease has expired.
 const FIRST_CANDIDATE_DELAY: Duration = Duration::from_millis(30);
 /// The other voters follow at this interval, which must exceed the one-way latency.
 const CANDIDATE_STAGGER: Duration = Duration::from_millis(100);
@@ -106,8 +106,8 @@ impl Node {
     }
 
     /// Starts an election early when the leader's connection closes, which reveals a dead process
-    /// well before a timeout. The lease promised to the leader is still honored; only the random
-    /// part of the election timeout is skipped. Voters stand one after another to avoid a split
+    /// well before a timeout. This node still waits for the leader lease to expire; only the random
+    /// part of the election timeout is skipped. Voters campaign one after another to avoid a split
     /// vote.
     async fn follow_connections(self) {
         let Some(core) = self.core() else { return };
@@ -137,8 +137,8 @@ impl Node {
         }
     }
 
-    /// If `lost` is the leader, waits out its lease and starts a pre-vote. openraft skips the
-    /// pre-vote if the leader has renewed the lease in the meantime.
+    /// If `lost_peer` is the leader, waits for its lease to expire and starts a pre-vote. openraft
+    /// skips the pre-vote if the leader has renewed the lease in the meantime.
     async fn stand_after_lease(&self, core: &Core, lost: NodeId) {
         let leader = || core.raft.server_metrics().borrow_watched().current_leader;
         let own = core.identity.node_id;
@@ -197,7 +197,8 @@ impl Node {
         }
     }
 
-    /// Polls every peer's status, and corrects the clock from the responses.
+    /// Polls every peer's status, caches the responses as samples, and corrects the cluster clock
+    /// from them.
     pub(super) async fn refresh_peer_samples(&self, core: &Core) {
         let members: Vec<NodeId> = {
             let metrics = core.raft.server_metrics();
@@ -350,8 +351,9 @@ impl Node {
             || vote_sync.is_some_and(|(at, took)| at.elapsed() < took.min(lease) * 2)
     }
 
-    /// Returns whether this node may stand for election. It must be unsealed and, unless it is the
-    /// only voter, must have waited out any lease that it promised before a restart.
+    /// Returns whether this node may campaign. It must be unsealed. Unless it is the only voter, it
+    /// must also have run for one lease period, because it may have granted a leader lease just
+    /// before it restarted.
     fn may_stand(&self, core: &Core) -> bool {
         let just_started = core.started.elapsed() <= self.shared.config.timing.lease();
         self.shared.unsealed.load(Ordering::Acquire)
@@ -363,7 +365,7 @@ impl Node {
     /// Enables or disables Raft's elections.
     pub(super) fn stand_if_allowed(&self) {
         let Some(core) = self.core() else { return };
-        // A single voter applies the end of its log only once it leads. It must stand even while
+        // A single voter applies the end of its log only once it leads. It must campaign even while
         // sealed, because those entries may hold the keyring that unseals it.
         let is_behind = core.state.applied().index < core.log.last_index();
         let allowed = self.may_stand(core) || (is_behind && core.is_single_voter());
@@ -380,7 +382,7 @@ impl Node {
         })
     }
 
-    /// Makes a sealed voter stand after a long time without a leader, since it may have the most
+    /// Makes a sealed voter campaign after a long time without a leader, since it may have the most
     /// up-to-date log. A sealed single voter just waits.
     async fn stand_as_last_resort(&self, core: &Core) {
         let votes = core.voters().contains(&core.identity.node_id);

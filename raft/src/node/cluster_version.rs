@@ -157,8 +157,8 @@ impl Node {
         }
     }
 
-    /// Returns whether the leader may support fewer cluster versions than this node. Without a recent
-    /// report from the leader, it may.
+    /// Returns whether the leader's binary may support a lower cluster version than this node's.
+    /// Assumes that it does if the leader has not reported its status recently.
     pub fn leader_runs_older_release(&self) -> bool {
         let Some(core) = self.core() else {
             return false;

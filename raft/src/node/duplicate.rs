@@ -52,7 +52,8 @@ impl Node {
         }
     }
 
-    /// Returns the addresses at which a peer has found this node's key, or has it listed.
+    /// Returns the addresses that a peer has for this node: those at which it verified this node's
+    /// key, and the one in its membership.
     pub(super) fn own_addresses_in(&self, peer: &PeerStatusResponse) -> Vec<String> {
         let key = self.public_key();
         let found = peer.found.iter().filter(|found| found.public_key == key);

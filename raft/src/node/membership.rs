@@ -102,7 +102,7 @@ impl Node {
             self.check_quorum_without(core, membership, id).await?;
         }
         let failed = |error: String| RemoveError::Failed(error);
-        // Its join token must not readmit it.
+        // Delete the member's join tokens, so that it cannot use them to rejoin.
         let deleted = self.delete_join_tokens(id).await;
         deleted.map_err(|error| failed(error.to_string()))?;
         if voters.contains(&id) {

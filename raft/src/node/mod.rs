@@ -1,9 +1,9 @@
 //! One node of the replicated store. The server and the crash tests use the store through [`Node`].
 //!
 //! **Leader and active node are distinct.** Raft elects a leader, sealed or not. The application
-//! layer activates an unsealed leader ([`Node::activate`]): once its opening entry is applied, the
-//! sequencer accepts transactions. A sealed leader proposes no commands, and transfers leadership
-//! to an unsealed voter.
+//! layer activates an unsealed leader ([`Node::activate`]): the leader commits an empty entry, and
+//! once that is applied, its sequencer (which batches transactions into log entries) accepts
+//! writes. A sealed leader proposes no commands, and transfers leadership to an unsealed voter.
 
 mod active;
 mod addresses;
@@ -170,6 +170,7 @@ pub(crate) struct Shared {
     name_conflict_logged: Mutex<Option<Instant>>,
     /// Serializes restores, including their cleanup.
     restoring: Arc<tokio::sync::Mutex<()>>,
+    /// The latest status response from each peer.
     samples: Mutex<BTreeMap<NodeId, sample::PeerSample>>,
     /// The latest disk space sample, if the disk responded.
     disk: Mutex<Option<DiskSpace>>,
@@ -183,7 +184,7 @@ pub(crate) struct Shared {
     removed: AtomicBool,
     /// Set while this follower is too far behind its leader to serve reads.
     lagging: AtomicBool,
-    /// This node stays out of elections until then, because it gave up leadership.
+    /// This node does not take part in elections until this time, because it gave up leadership.
     stand_after: Mutex<Option<Instant>>,
     /// Identifies this process among processes with the same data: see [`duplicate`].
     started_ns: u64,

@@ -30,8 +30,8 @@ impl PeerHandler for Node {
         Node::cluster_id(self)
     }
 
-    /// A restart forgets any lease that this voter promised, so it waits one lease period before it
-    /// votes.
+    /// A restarted voter has forgotten any leader lease that it granted, so it waits one lease
+    /// period before it votes.
     fn votes_allowed(&self) -> bool {
         self.core().is_some_and(|core| {
             core.started.elapsed() > self.shared.config.timing.lease()
@@ -56,7 +56,8 @@ impl PeerHandler for Node {
         self.is_disk_stalled()
     }
 
-    /// The node may have lost votes as well, so it must never again vote or count toward a quorum.
+    /// Stops the node permanently. Having lost log entries, it may have lost votes as well, so it
+    /// must never again vote or count toward a quorum.
     fn log_reverted(&self, acknowledged: LogId) {
         let Some(core) = self.core() else { return };
         core.raft.runtime_config().elect(false);

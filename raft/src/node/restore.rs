@@ -1,6 +1,7 @@
 //! Restores a backup, on the active node. The file's chunks are staged on all nodes through the
-//! log, read back and verified, and one final entry swaps them in. The application state is
-//! unchanged until that entry, and an aborted restore deletes its chunks.
+//! log, then read back and verified. One final log entry activates the restore, replacing the
+//! application's records with the backup's. The application state is unchanged until that entry,
+//! and an aborted restore deletes its chunks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +33,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const CHUNK_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Number of chunks between free space checks.
 const CHUNKS_PER_SPACE_CHECK: u64 = 16;
-/// Each staged byte may still be flushed and compacted, in both the log and the old state.
+/// Disk space reserved for RocksDB's background writes, as a multiple of the staged bytes. Each
+/// staged byte may still be flushed and compacted, in both the log and the old state.
 const BACKGROUND_WRITE_FACTOR: u64 = 4;
 /// Upper bound for that space: RocksDB flushes and compacts a limited number of files at a time.
 const BACKGROUND_WRITE_BYTES_MAX: u64 = 2 << 30;
@@ -98,7 +100,7 @@ impl From<StagedError> for RestoreError {
     }
 }
 
-/// A restore in progress. If dropped before the swap, it deletes its staged chunks.
+/// A restore in progress. If dropped before it is activated, it deletes its staged chunks.
 pub struct Restore {
     node: Node,
     id: RestoreId,
@@ -231,9 +233,9 @@ impl Restore {
         Ok(())
     }
 
-    /// Checks every member's free space, because a node stops when its disk is full. The swap
-    /// writes a second copy of all records, while the log and the old state keep their files for a
-    /// while.
+    /// Checks every member's free space, because a node stops when its disk is full. Activating the
+    /// restore writes a second copy of all records, while the log and the old state keep their
+    /// files for a while.
     async fn check_disk_space(&self) -> Result<(), RestoreError> {
         let needed = space_needed(self.bytes);
         let free = self.node.free_space_by_member().await;

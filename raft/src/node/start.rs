@@ -30,7 +30,8 @@ const FIRST_NODE_ID: NodeId = 1;
 
 impl Node {
     /// Opens the data directory, listens on the peer port, and starts Raft if the node belongs to a
-    /// cluster. `extra` holds the application layer's peer services, which only members can reach.
+    /// cluster. `extra_routes` holds the application layer's peer services, which only members can
+    /// reach.
     ///
     /// # Errors
     /// See [`StartError`].

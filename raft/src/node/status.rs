@@ -202,6 +202,7 @@ impl Node {
         Ok(free)
     }
 
+    /// Returns a peer's last status response, unless it is older than [`SAMPLE_AGE_MAX`].
     pub(super) fn recent_sample(&self, core: &Core, id: NodeId) -> Option<PeerSample> {
         let now = core.clock.boottime();
         let sample = self.shared.samples().get(&id).cloned()?;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{Core, Node, background::TICK};
 use crate::types::LeaderId;
 
-/// A follower counts as receiving for this long after it has reported new bytes.
+/// A follower counts as still receiving log data for this long after it has reported new bytes.
 const PROGRESS_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// Measures how long a value has been stuck. It counts ticks instead of elapsed time, so that a
@@ -71,7 +71,8 @@ impl Node {
             sleep(TICK).await;
             self.stand_if_allowed();
 
-            // Reach the leader's applied index, then aim for its next one.
+            // Measure how long this follower takes to reach the leader's applied index. The target
+            // moves to the leader's current index only after the previous target has been reached.
             let applied = core.state.applied().index;
             lag_target = match self.leader_applied_index(core) {
                 Some(index) if applied >= lag_target => index,
@@ -114,8 +115,8 @@ impl Node {
         Some(self.recent_sample(core, leader)?.applied_index)
     }
 
-    /// Returns whether the entry at `index` exists and is not on its way to a quorum, although the
-    /// other voters could form one.
+    /// Returns whether the entry at `index` exists but too few followers have it or are receiving
+    /// it to commit it, although enough other voters respond to form a quorum without this leader.
     fn is_replication_blocked(&self, core: &Core, index: u64) -> bool {
         let (voters, progress) = (core.voters(), self.shared.peers.progress());
         let responding = voters
@@ -130,8 +131,9 @@ impl Node {
             && receiving.count() + 1 < quorum
     }
 
-    /// Returns whether this node is waiting for the other voters to elect its successor. It neither
-    /// stands nor responds to candidates: its longer log would make them back off.
+    /// Returns whether this node is waiting for the other voters to elect its successor. During
+    /// that time it neither campaigns nor responds to vote requests, because its longer log would
+    /// make the candidates back off.
     pub(super) fn has_just_resigned(&self) -> bool {
         let stand_after = self.shared.stand_after.lock();
         let stand_after = *stand_after.unwrap_or_else(PoisonError::into_inner);

@@ -131,9 +131,9 @@ impl GuardLayer {
         Ok((key.clone(), identity))
     }
 
-    /// Returns the error for a non-member. It tells a node that was removed while it was down,
-    /// whose log ends before the removal. A caller without the cluster ID was never a member and
-    /// learns nothing.
+    /// Returns the error for a non-member. On the leader, the error also carries the removal
+    /// header: a node that was removed while it was down cannot learn of that from its own log. A
+    /// caller without the cluster ID was never a member and does not get the header.
     fn reject_non_member(&self, headers: &MetadataMap) -> Status {
         // The leader starts replicating to a new node before that node has its join response. The
         // leader logs this error, so it must not suggest that a key is wrong.

@@ -51,9 +51,9 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn data_dir(&self) -> &Path;
     /// Returns the cluster ID, once the node belongs to a cluster.
     fn cluster_id(&self) -> Option<[u8; 16]>;
-    /// Returns whether this node may vote. It may not for one lease period after starting: a
-    /// restart forgets the lease that it promised, so it must not elect another leader until that
-    /// lease has expired.
+    /// Returns whether this node may vote. It may not for one lease period after starting: it has
+    /// forgotten any leader lease that it granted before the restart, so it must not elect another
+    /// leader until that lease has expired.
     fn votes_allowed(&self) -> bool;
     /// Returns whether this node leads and a quorum has acknowledged it within its lease, which
     /// makes its membership authoritative.

@@ -1,8 +1,9 @@
 //! Acknowledges heartbeats without waiting for the disk.
 //!
-//! openraft responds to a heartbeat only after all earlier appends are durable, so on a slow disk
-//! a busy leader would lose its lease. A heartbeat's response only promises the lease, which lives
-//! in memory: a restarted node waits one lease before it votes.
+//! openraft responds to a heartbeat only after all earlier appends are durable, so on a slow disk a
+//! busy leader would lose its lease. Responding early is safe: a heartbeat response only renews the
+//! leader lease (the voter will not vote for another candidate for a while). The lease need not be
+//! durable, because a restarted node waits one lease period before it votes.
 
 use std::{pin::pin, sync::Arc};
 

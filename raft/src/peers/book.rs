@@ -85,8 +85,8 @@ impl AddressBook {
         lock(&self.0).get(key)?.verified.first().cloned()
     }
 
-    /// Returns all candidate addresses for `key`, most likely first. `listed` is the one in the
-    /// membership.
+    /// Returns all candidate addresses for `key`, most likely first, including the address in the
+    /// Raft membership.
     pub(super) fn candidates(&self, key: &Bytes, listed: &str) -> Vec<String> {
         let book = lock(&self.0);
         let hints = book.get(key);

@@ -145,7 +145,7 @@ impl Peers {
     }
 
     /// Replaces the known members with those from a join response, until the local log has a
-    /// membership. See [`Peers::follow`].
+    /// membership. See [`Peers::set_membership`].
     pub fn update(&self, members: &BTreeMap<NodeId, Member>) {
         self.update_trust(|sources, own_key| sources.set_own(members.clone(), None, own_key));
     }
@@ -233,9 +233,9 @@ impl Peers {
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX))
     }
 
-    /// Returns the channel to a member for one lane. openraft may learn of a member from an
-    /// uncommitted entry before the trust store does; `fallback` then supplies its address and key.
-    /// That allows only outbound connections to it.
+    /// Returns the channel to a member for one traffic class. openraft may learn of a member from
+    /// an uncommitted entry before the trust store does; `fallback` then supplies its address and
+    /// key. That allows only outbound connections to it.
     fn lane(
         &self,
         id: NodeId,

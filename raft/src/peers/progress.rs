@@ -1,5 +1,6 @@
-//! Replication progress that openraft does not track: the lease that each follower promises, bytes
-//! received before a message is complete, and entries that a follower acknowledged and then lost.
+//! Replication progress that openraft does not track: the leader lease that each follower grants
+//! (how long after a heartbeat it refuses to vote for another candidate), bytes received before a
+//! message is complete, and entries that a follower acknowledged and then lost.
 //!
 //! The transport records every append response here before openraft sees it.
 
@@ -107,7 +108,8 @@ impl Progress {
         reverted.map(|(id, _)| *id).collect()
     }
 
-    /// Returns the shortest lease that these voters promise; `None` if one has reported none.
+    /// Returns the shortest leader lease that these voters grant; `None` if any has not reported
+    /// one.
     pub fn shortest_promise(&self, mut voters: impl Iterator<Item = NodeId>) -> Option<Duration> {
         let followers = lock(&self.followers);
         voters.try_fold(Duration::MAX, |shortest, id| {

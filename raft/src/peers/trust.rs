@@ -32,8 +32,9 @@ impl MembershipSources {
     /// Sets the membership from the local log, or from a join response (with no log ID).
     ///
     /// Once this node has been in a membership, memberships without it are ignored. A new node
-    /// replays old memberships while it catches up, and those may not include the current leader. A
-    /// removed node has nothing left to protect.
+    /// replays old memberships while it catches up, and those may not include the current leader.
+    /// This also ignores the node's own removal, which is harmless because a removed node no longer
+    /// serves the cluster.
     pub(super) fn set_own(&mut self, members: Members, at: Option<LogId>, own_key: &[u8]) {
         if contains_key(&self.own, own_key) && !contains_key(&members, own_key) {
             tracing::debug!("ignoring a membership that does not include this node");

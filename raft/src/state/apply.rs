@@ -55,7 +55,7 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
     Ok(())
 }
 
-/// Swaps in a staged backup and applies the entry's own writes on top.
+/// Replaces the state with a staged backup and applies the entry's own writes on top.
 async fn restore(inner: &Arc<Inner>, group: Plan, swap_in: internal::SwapIn) -> io::Result<()> {
     let Plan {
         mut batch,

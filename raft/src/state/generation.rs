@@ -158,7 +158,7 @@ pub(crate) struct AppliedRecord {
     pub log_id: Option<LogId>,
     pub revision: Revision,
     pub time_ms: u64,
-    /// The restore epoch.
+    /// The restore epoch: the number of restores applied so far.
     pub restores: u64,
     /// Cluster time's offset from the wall clocks, in milliseconds.
     pub time_ahead_ms: i64,

@@ -23,9 +23,10 @@ pub(super) fn install(
     let installed = prepare(inner, meta, &snapshot, &dir, number).and_then(|new| {
         identity::require_cluster_version(&inner.dirs.data, new.0.cluster_version())
             .map_err(std::io::Error::other)?;
-        // Store the snapshot before switching. After a crash, the old state with the new snapshot
-        // is fine, because openraft installs it again. With the new state and an old snapshot, the
-        // log could start after every snapshot, and openraft would refuse to run.
+        // Store the snapshot before switching generations. If a crash leaves the old state with the
+        // new snapshot, openraft just installs the snapshot again. If it left the new state with
+        // the old snapshot, there could be a gap between the snapshot and the log, and openraft
+        // would refuse to run.
         store_snapshot(inner, snapshot)?;
         fail::fail_point!("install::before_swap");
         open::set_current(&inner.dirs.state, number)?;
@@ -44,8 +45,8 @@ pub(super) fn install(
         }
     };
     fail::fail_point!("install::after_swap");
-    // Until the new view is published, only the observer can read. Its derived data therefore
-    // matches the state before any reader sees either.
+    // Until the new view is published, only the `ApplyObserver` can read the state. It rebuilds its
+    // derived data first, so no reader sees the two disagree.
     old.retire();
     inner.observer.reset(&State {
         inner: Arc::clone(inner),

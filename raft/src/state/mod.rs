@@ -4,7 +4,7 @@
 //! - [`generation`]: one database, used until the next snapshot install or restore.
 //! - [`apply`]: turns committed entries into one atomic write.
 //! - [`machine`]: the state machine that openraft drives.
-//! - [`swap`]: replaces all application records with those of a backup.
+//! - [`restore`]: replaces all application records with those of a backup.
 //! - [`open`], [`install`]: track the current generation across crashes.
 
 mod apply;

@@ -1,5 +1,5 @@
-//! Applies a restore by creating a new generation from the staged records, the old generation's
-//! membership and node IDs, and the entry's own writes.
+//! Applies a restore by creating a new generation (state database) from the staged backup's
+//! records, the old generation's membership and node IDs, and the log entry's own writes.
 //!
 //! After a crash, the node has either the new generation, or the old one and a log that replays the
 //! entry. Records stream from the staged chunks to SST files one frame at a time, so memory use

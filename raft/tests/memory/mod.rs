@@ -134,7 +134,7 @@ fn status_bytes(name: &str) -> usize {
     kib.parse::<usize>().expect("a number") << 10
 }
 
-/// Runs `work` and asserts that its peak allocated and resident growth are within the limit.
+/// Runs `operation` and asserts that its peak allocated and resident growth are within the limit.
 pub async fn assert_bounded_memory(what: &str, work: impl Future<Output = ()>) {
     // Reset the high-water mark to the current resident size.
     fs::write("/proc/self/clear_refs", "5").expect("procfs");

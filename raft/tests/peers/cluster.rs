@@ -85,7 +85,7 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
 
     // A new member receives the purged entries as a snapshot.
     raft.trigger().snapshot().await.unwrap();
-    until("the snapshot is there", || async {
+    until("the snapshot is built", || async {
         raft.get_snapshot().await.unwrap().is_some()
     })
     .await;

@@ -13,8 +13,8 @@ use crate::{Preemptible, PreemptionPriority, SlotClass, SlotLimits};
 
 /// The number of locks over the client table, so that different clients rarely contend.
 const SHARDS: usize = 16;
-/// The number of a client's level-0 holders, oldest first, that are compared when choosing one to
-/// preempt. Without this bound, each connection of a flood would scan all holders.
+/// How many of a client's lowest-priority (level 0) slot holders, oldest first, are compared when
+/// choosing one to preempt. Without this bound, each connection of a flood would scan all holders.
 const PREEMPTION_CANDIDATES_MAX: usize = 32;
 
 /// The reason why no slot was available.

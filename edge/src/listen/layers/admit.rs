@@ -145,8 +145,8 @@ impl Middleware for Admit {
                 Err(error) => self.shed(error.into()),
             };
         }
-        // `running` is released with the response headers, and `open` with the last byte. A stream
-        // that waits for events therefore holds only `open`.
+        // The `in_flight` slot is released with the response headers, and the `open_calls` slot
+        // with the last byte. A stream that waits for events therefore holds only the latter.
         let (running, open) = match self.acquire(&request, network) {
             Ok(slots) => slots,
             Err(error) => return self.shed(error.into()),

@@ -72,7 +72,8 @@ impl Middleware for AssembleMessages {
             let share = self.bodies.new_charge(client);
             request = request.map(|body| read_ahead(body, share, self.metrics.clone()));
         }
-        // A unary message outlives its body, so this clone keeps it charged until the response.
+        // A decoded unary message outlives its body, so this clone keeps the message charged to the
+        // memory budget until the response.
         let share = request.extensions_mut().remove::<BodyCharge>();
         let share = share.unwrap_or_else(|| self.bodies.new_charge(client));
         let request = request.map(|body| {
@@ -166,7 +167,8 @@ impl MessageReader {
         Ok(true)
     }
 
-    /// Extends `message` to `length` bytes. Bytes are charged as they arrive, not when announced.
+    /// Extends `message` to `length` bytes. Bytes are charged to the memory budget as they arrive,
+    /// not when their length is announced.
     async fn read_until(&mut self, message: &mut Vec<u8>, length: usize) -> Result<(), Status> {
         while message.len() < length {
             if !self.fill().await? {
@@ -240,7 +242,8 @@ mod tests {
         framed(1, &encoder.finish().unwrap())
     }
 
-    /// Returns a reader of a stream that sends `bytes` in frames of `cut` bytes, then goes idle.
+    /// Returns a reader of a stream that sends `bytes` in frames of `frame_size` bytes, then goes
+    /// idle.
     fn reader(budget: &BodyBudget, bytes: &[u8], cut: usize) -> MessageReader {
         let frames = bytes.chunks(cut).map(Bytes::copy_from_slice);
         let frames: Vec<Result<_, Status>> = frames.map(|data| Ok(Frame::data(data))).collect();

@@ -156,8 +156,8 @@ pub(super) fn budget_exhausted(metrics: &Metrics, applied: Applied) -> Status {
     error_status(Code::ResourceExhausted, "OVERLOADED", message, applied)
 }
 
-/// Returns whether a stream may have had an effect, given how many `earlier` messages were
-/// delivered.
+/// Returns whether a stream may have had an effect, given how many messages were already
+/// `delivered` to its handler.
 pub(super) fn applied(earlier: u64) -> Applied {
     match earlier {
         0 => Applied::No,
@@ -283,13 +283,13 @@ mod tests {
             for cut in 1..=body.len() {
                 let mut size = UnarySize::new(10);
                 let added = body.chunks(cut).try_for_each(|piece| size.add(piece));
-                assert_eq!(added.is_ok(), fits, "{body:?} in pieces of {cut}");
+                assert_eq!(added.is_ok(), fits, "{body:?} in chunks of {cut}");
             }
         }
     }
 
-    /// Reads an unsized body of `pieces` frames of `length` bytes with a limit of 100. Also returns
-    /// how many frames were consumed.
+    /// Reads an unsized body of `frame_count` frames of `length` bytes with a limit of 100. Also
+    /// returns how many frames were consumed.
     async fn read_http_body(pieces: usize, length: usize) -> (Result<usize, Status>, usize) {
         use http_body_util::{BodyExt, StreamBody};
         let consumed = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));

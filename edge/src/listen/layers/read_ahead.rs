@@ -1,7 +1,9 @@
-//! Charges the request bytes of a client stream whose handler has stopped reading.
+//! Charges the memory budget for the request bytes of a client stream whose handler has stopped
+//! reading.
 //!
 //! A client may fill the stream's flow-control window, and the HTTP/2 library buffers those bytes
-//! without reporting them. Reading slightly ahead of the handler reveals when that can happen.
+//! without reporting them. This module therefore reads slightly ahead of the handler. When that
+//! read-ahead buffer is full, the handler is not keeping up, and the whole window is charged.
 
 use std::sync::Arc;
 
@@ -23,9 +25,11 @@ fn cost(data: &Bytes) -> usize {
     data.len() + size_of::<Result<Bytes, Status>>()
 }
 
-/// Returns a body with the same data, which a background task reads ahead and charges to `share`.
+/// Returns a body with the same data, which a background task reads ahead and charges to
+/// `body_charge`.
 pub(super) fn read_ahead(body: Body, share: BodyCharge, metrics: Arc<Metrics>) -> Body {
-    // `backlog` bounds the queue.
+    // The channel is unbounded, but the task stops reading while `backlog` (queued bytes) is too
+    // large.
     let (sender, mut queue) = mpsc::unbounded_channel();
     let backlog = watch::Sender::new(0);
     let (task_backlog, task_share) = (backlog.clone(), share.clone());
@@ -35,7 +39,7 @@ pub(super) fn read_ahead(body: Body, share: BodyCharge, metrics: Arc<Metrics>) -
         }
     });
     let frames = futures_util::stream::poll_fn(move |cx| {
-        // The queue can outlive the task, and stays charged.
+        // The queue can outlive the task, so the stream also holds the charge.
         let _charged = &share;
         queue.poll_recv(cx).map_ok(|data| {
             backlog.send_modify(|bytes| *bytes -= cost(&data));

@@ -139,7 +139,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns an endless body that sends `piece` bytes at each interval.
+    /// Returns an endless body that sends `chunk_size` bytes at each interval.
     fn slow_body(piece: usize, every: Duration) -> Body {
         let pieces = futures_util::stream::repeat(()).then(move |()| async move {
             tokio::time::sleep(every).await;

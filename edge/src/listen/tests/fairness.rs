@@ -74,7 +74,8 @@ async fn listener_full_of_busy_connections_rejects_new_ones() {
     call(server.channel().await, "").await.unwrap();
 }
 
-/// Starts `each` calls on each of `connections` connections, with bodies that never arrive.
+/// Starts `calls_per_connection` calls on each of `connections` connections, with bodies that never
+/// arrive.
 async fn start_stalled_calls(
     server: &Server,
     connections: usize,

@@ -1,4 +1,4 @@
-//! Tests of restores: what a swap keeps and replaces, and crash recovery.
+//! Tests of restores: which records a restore keeps and replaces, and crash recovery.
 
 use futures_util::StreamExt;
 
@@ -30,7 +30,8 @@ fn sha256(file: &[u8]) -> Bytes {
     }
 }
 
-/// Returns the entries that stage a file and swap it in, starting at `index` and `revision`.
+/// Returns the log entries that stage a backup file and activate the restore, starting at `index`
+/// and `revision`.
 pub(super) fn restore_entries(file: &[u8], index: u64, revision: u64) -> Vec<Entry> {
     let chunks: Vec<_> = file.chunks(100).collect();
     let mut entries: Vec<Entry> = (0..)
@@ -94,8 +95,8 @@ async fn backup_then_modify(
     (rows, file)
 }
 
-/// A stalled receiver loses its guard and its view even if it keeps the stream, and the stream then
-/// ends with an error.
+/// If the receiver stalls, the backup drops its guard and its view even though the stream is still
+/// alive, and the stream then ends with an error.
 #[tokio::test]
 async fn stalled_backup_releases_its_guard() {
     let dir = TempDir::new().unwrap();
