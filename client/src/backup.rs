@@ -121,7 +121,7 @@ impl Client {
         }
     }
 
-    /// Resumes expiration after a restore. Returns the time at which the hold began.
+    /// Resumes lease expiration, which a restore pauses. Returns the time at which the pause began.
     pub async fn resume_expiration(&self) -> Result<Option<prost_types::Timestamp>, Error> {
         let request = v1::ResumeExpirationRequest {};
         let response = self.invoke(Idempotency::Once, request).await?;

@@ -35,8 +35,8 @@ use crate::{
 /// A header that a listener may require (`require_request_header`), so that web pages and redirects
 /// cannot forge calls.
 const REQUEST: &str = "x-vault-request";
-/// With the value "false", makes a node fail immediately instead of waiting for an active node.
-/// With "election", it waits only while it has a quorum.
+/// A header that controls whether a node waits for an active node. With "false", the node fails
+/// immediately. With "election", it waits only while it can reach a quorum.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
 
 /// A client for one Tenure cluster. Clones are cheap and share their connections.
@@ -241,8 +241,9 @@ impl Client {
         self.settings.deadline
     }
 
-    /// Moves to the next address if the preferred one is where `error` occurred. Several tasks that
-    /// fail on one node thus move once, instead of rotating back to it.
+    /// Moves to the next address if `error` occurred at the preferred one. The check ensures that
+    /// several tasks that fail on the same node advance the index only once, instead of rotating
+    /// back to that node.
     pub(crate) fn avoid(&self, error: &Error) {
         self.redial_after(error);
         let next = |index: usize| {
@@ -312,9 +313,12 @@ impl Client {
         *slot.lock().unwrap_or_else(PoisonError::into_inner) = id;
     }
 
-    /// Adds the metadata that every call carries. By default a node waits for an active node, but
-    /// it may itself be partitioned, so a client with several addresses asks it to fail fast. A
-    /// client that keeps retrying at one address asks it to wait only through an election.
+    /// Adds the metadata that every call carries.
+    ///
+    /// By default, a node waits until the cluster has an active node, which is futile if the node
+    /// is itself partitioned. A client with several addresses therefore asks the node to fail fast.
+    /// A client that keeps retrying at a single address asks the node to wait only for the duration
+    /// of an election.
     fn add_common_metadata(&self, metadata: &mut MetadataMap) {
         metadata.insert(REQUEST, MetadataValue::from_static("true"));
         let window = self.settings.retry_window;

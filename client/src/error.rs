@@ -296,8 +296,8 @@ fn never_sent(error: &(dyn StdError + 'static)) -> bool {
     hyper.is_some_and(hyper::Error::is_canceled) || is_go_away(error)
 }
 
-/// A graceful GOAWAY fails only streams that the server does not process, or whose body was never
-/// sent.
+/// Returns whether the error is a graceful GOAWAY from the server. Such a GOAWAY fails only streams
+/// that the server does not process, or whose body was never sent.
 fn is_go_away(error: &(dyn StdError + 'static)) -> bool {
     error.downcast_ref::<h2::Error>().is_some_and(|error| {
         error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)

@@ -16,9 +16,11 @@ pub const BACKOFF_FIRST_MS: u64 = 25;
 pub const BACKOFF_MAX_MS: u64 = 1_000;
 /// The minimum age of a connection that is replaced because its node cannot serve.
 pub const REDIAL_AGE_MS_MIN: u64 = 100;
-/// How often one call is resent immediately because its connection was closing.
+/// The maximum number of times that one call is resent immediately because its connection was
+/// closing.
 pub const RESENDS_MAX: usize = 2;
-/// The silence after which a watch reconnects. The server reports progress every 5 seconds.
+/// The time without a message after which a watch reconnects. The server reports progress every 5
+/// seconds.
 pub const WATCH_SILENT_MS: u64 = 20_000;
 /// The time after which a `KeepAlive` message without a response is resent.
 pub const KEEP_ALIVE_ANSWER_MS: u64 = 12_000;

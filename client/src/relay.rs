@@ -242,7 +242,8 @@ async fn exchange(mut channel: Channel, request: Request<Body>) -> Result<Respon
         .call(request)
         .await
         .map_err(|error| match failed(error) {
-            // Its headers may have been sent, and they are enough to start this request.
+            // A request without a body may already have been started, because its headers may have
+            // been sent before the GOAWAY. It must therefore not be reported as never sent.
             status if !needs_body && met_go_away(&status) => {
                 Status::unavailable("the connection was closed while the request was being sent")
             }

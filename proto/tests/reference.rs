@@ -11,7 +11,7 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-/// Set by `make docs`.
+/// The environment variable that `make docs` sets, to make the test write the pages.
 const WRITE: &str = "TENURE_WRITE_DOCS";
 const PACKAGE: &str = ".tenure.v1.";
 
@@ -94,6 +94,7 @@ fn comments(file: &FileDescriptorProto) -> Comments {
 /// Returns the comment above `syntax` as Markdown. Indented lines become a code block.
 fn file_overview(file: &FileDescriptorProto) -> String {
     let locations = file.source_code_info.iter().flat_map(|info| &info.location);
+    // 12 is the field number of `syntax` in `FileDescriptorProto`.
     let above = locations.filter(|location| location.path == [12]);
     let text: String = above
         .flat_map(|location| location.leading_comments.as_deref())
@@ -134,6 +135,8 @@ fn index(files: &[&FileDescriptorProto]) -> String {
 fn page(file: &FileDescriptorProto, type_pages: &BTreeMap<String, String>) -> String {
     let comments = comments(file);
     let mut out = format!("# {}\n\n{}\n", file.name(), file_overview(file));
+    // Comment paths use the field numbers in `FileDescriptorProto`: 6 is `service`, 4 is
+    // `message_type` and 5 is `enum_type`.
     for (index, service) in (0..).zip(&file.service) {
         render_service(&mut out, service, &[6, index], &comments, type_pages);
     }

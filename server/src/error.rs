@@ -296,7 +296,7 @@ impl From<&JoinError> for Error {
     }
 }
 
-/// Converts an error from a rule in `core`.
+/// Converts an error from the request logic in `tenure_core`.
 fn from_rule_error(
     kind: ErrorKind,
     reason: &'static str,

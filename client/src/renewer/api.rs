@@ -23,7 +23,7 @@ pub(super) struct TokenGrant {
     pub(super) warnings: Vec<String>,
 }
 
-/// The calls that a renewer makes. Each one times out after `limit`.
+/// The calls that a renewer makes. Each one fails once `timeout` has elapsed.
 pub(super) trait RenewalApi: Send + 'static {
     /// Renews the entries of a message, and returns one result for each, in order.
     fn exchange(
@@ -127,8 +127,8 @@ impl RenewalApi for ClusterApi {
                 let (client, remaining) =
                     (self.client(), end.saturating_duration_since(Instant::now()));
                 let response = unary::exchange(&client, message, remaining).await?;
-                // Change nodes only if this one served nothing, because the next one may be
-                // unresponsive.
+                // Move to the next node only if this one renewed nothing, because the next node may
+                // be unresponsive.
                 if !has_served(&response) {
                     client.prefer_next();
                 }

@@ -27,7 +27,8 @@ pub(super) struct RenewalPlan {
     next: Option<RenewalWindow>,
 }
 
-/// The time range of a renewal. It may join a batch from `from`, and is due by `at`.
+/// The time range of a renewal. It may join a batch from `earliest` onwards, and is due by
+/// `due_at`.
 #[derive(Clone, Copy, Debug)]
 struct RenewalWindow {
     from: Instant,
@@ -87,7 +88,7 @@ impl RenewalPlan {
         self.ends_at
     }
 
-    /// Returns what is due at `now`.
+    /// Returns the state of the plan at `now`.
     pub(super) fn due(&self, now: Instant) -> Due {
         if self.ends_at.is_some_and(|end| end <= now) {
             return Due::Expired;
@@ -100,11 +101,11 @@ impl RenewalPlan {
         }
     }
 
-    /// Records a renewal that was sent at `sent` and granted this TTL.
+    /// Records a renewal that was sent at `sent_at` and granted this TTL.
     ///
     /// A shorter TTL than before means that the max TTL capped it. That is reported at once, while
     /// there is time to log in again. Renewal still continues, because an operator may only have
-    /// lowered the TTL, in which case the next renewal grants the same again.
+    /// lowered the TTL, in which case the next renewal grants the same TTL again.
     pub(super) fn record_success(
         &mut self,
         sent: Instant,

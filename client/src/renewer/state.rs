@@ -29,7 +29,7 @@ pub(super) const EXPIRED: &str = "EXPIRED";
 #[derive(Default)]
 pub(super) struct RenewerState {
     state: Mutex<State>,
-    /// Signalled when something is added or rescheduled earlier.
+    /// Signalled when a token or lease is added, or its renewal is moved earlier.
     pub(super) added: Notify,
     /// Signalled when there are new events.
     event_ready: Notify,
@@ -212,8 +212,8 @@ impl RenewerState {
         let leases = state.leases.iter();
         let leases = leases.map(|(id, lease)| (BatchItem::Lease(id), &lease.plan));
         for (item, plan) in tokens.chain(leases) {
-            // Anything that becomes due during a slow exchange must wait for it, so the shortest
-            // TTL limits the timeout.
+            // A renewal that becomes due while a request is in flight must wait for that request,
+            // so the shortest remaining TTL of all entries limits the request's timeout.
             let remaining = plan.remaining_if_renewable(now);
             min_ttl = min_ttl.into_iter().chain(remaining).min();
             match plan.due(now) {

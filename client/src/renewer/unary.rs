@@ -13,8 +13,8 @@ use crate::{
     secret::Secret,
 };
 
-/// Returns the response that a stream would, within `limit`. The calls run concurrently and without
-/// retries, so that a lease whose database is down does not delay the others.
+/// Returns the response that a stream would, within `timeout`. The calls run concurrently and
+/// without retries, so that a lease whose database is down does not delay the others.
 ///
 /// # Errors
 /// Fails if the message has leases of the client's own token and that token is invalid.

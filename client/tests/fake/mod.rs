@@ -71,6 +71,7 @@ pub struct State {
     pub watched_from: Vec<Option<u64>>,
     /// Whether watches stay open after their scripted messages.
     pub holds_watches: bool,
+    /// The senders that keep those watches open.
     held: Vec<tokio::sync::mpsc::Sender<Result<v1::WatchResponse, Status>>>,
     /// The tokens that each watch named.
     pub watched_tokens: Vec<Vec<String>>,

@@ -125,6 +125,7 @@ impl ForwardService for ForwardReceiver {
 
 /// Builds the context of a forwarded call, including its caller and deadline.
 fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
+    // A call that requests response wrapping is sent with a format number that is one higher.
     if request.format > FORMAT + u32::from(request.wrap.is_some()) {
         return Err(Error::internal(
             "the call was forwarded by a newer node in an unsupported format",

@@ -27,8 +27,8 @@ pub struct ApiRouter {
 }
 
 impl ApiRouter {
-    /// Creates a router for one listener. `others` holds additional gRPC services, and
-    /// `unauthenticated_access` is the listener's setting.
+    /// Creates a router for one listener. `standard_services` holds additional gRPC services, such
+    /// as reflection and health, and `unauthenticated_access` is the listener's setting.
     pub fn new(
         services: Arc<Services>,
         others: Routes,

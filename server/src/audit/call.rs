@@ -39,7 +39,8 @@ pub struct AuditDetails {
     pub operation: Option<Operation>,
     /// The mount that serves the path.
     pub mount: Option<MountRecord>,
-    /// The endpoint's audit field settings. Set only once it is known that the record may use them.
+    /// The endpoint's settings for which fields are hashed. Set only once authorization has
+    /// determined the operation; while it is `None`, all values are hashed.
     pub fields: Option<AuditedFields>,
     /// Whether the request was authorized.
     pub allowed: Option<bool>,

@@ -152,7 +152,8 @@ fn run(mut sink: Sink, jobs: &Receiver<WriteJob>, health: &DeviceHealth) {
         };
         let mut next = match first {
             Ok(job) => Some(job),
-            // An unready node receives no requests, so the device must detect its own recovery.
+            // A node whose audit devices all fail reports itself as not ready and receives no
+            // requests, so the device must detect its own recovery by writing a test record.
             Err(RecvTimeoutError::Timeout) => {
                 is_working = health.track_io(|| sink.write(&test_line()));
                 continue;

@@ -8,7 +8,7 @@ use crate::limits::{
     AUDIT_LEVELS_MAX, AUDIT_NAME_BYTES_MAX, AUDIT_VALUES_BYTES_MAX, AUDIT_VALUES_MAX,
 };
 
-/// Returns the object with each field's values hashed as `treatment` specifies, or `None` if the
+/// Returns the object with each field's values hashed as `visibility` specifies, or `None` if the
 /// text is not a JSON object. Timestamps in responses are left readable, because the server wrote
 /// them. Values beyond the size limits are hashed together.
 pub(super) fn hash_json(

@@ -59,7 +59,8 @@ impl Sink {
     pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
         let open = self.ensure_open()?;
         let written = open.write(lines);
-        // Keep a torn target open, so that the next write knows to end the partial line.
+        // After a partial write, keep the target open, so that the next write knows to end the
+        // incomplete line.
         if written.is_err() && !open.is_torn {
             self.open = None;
         }

@@ -93,7 +93,8 @@ fn send_file(
     Box::pin(async move { client.forward_restore(request).await })
 }
 
-/// A named type, because the compiler cannot otherwise prove that the call is `Send`.
+/// Wraps the request stream in a named type, because the compiler cannot otherwise prove that the
+/// call is `Send`.
 struct Parts(BoxStream<'static, ForwardRestoreRequest>);
 
 impl Stream for Parts {

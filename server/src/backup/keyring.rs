@@ -36,7 +36,8 @@ impl SealRows {
             key_of::<ShareDigestSets>(&()),
             key_of::<Keyrings>(&()),
             key_of::<RootKeys>(&()),
-            // Needed if the snapshot was taken after a rotation that the current state lacks.
+            // Needed if the snapshot was taken after a key rotation that the current state does not
+            // include.
             key_of::<RootKeysBefore>(&keys.barrier.term()),
             key_of::<StoredRootKeys>(&()),
         ];
@@ -44,7 +45,7 @@ impl SealRows {
         Ok(Self { wanted, found })
     }
 
-    /// Stores the seal records in a decoded part.
+    /// Stores the seal records found in a decoded frame.
     pub fn collect_from(&mut self, part: &BackupFrame) {
         let BackupFrame::Records(records) = part else {
             return;

@@ -1,7 +1,7 @@
 //! Restores a snapshot. The active node validates the file as it arrives, stages it on all nodes,
-//! verifies the staged copy and swaps it in. A standby forwards the stream. Nothing changes before
-//! the final log entry, even if the caller disconnects, the file is truncated or leadership is
-//! lost.
+//! verifies the staged copy and then activates it in place of the current state. A standby forwards
+//! the stream. Nothing changes before the final log entry, even if the caller disconnects, the file
+//! is truncated or leadership is lost.
 
 use std::{pin::Pin, time::Duration};
 
@@ -29,7 +29,8 @@ use crate::{
     state::transaction,
 };
 
-/// The maximum number of swap attempts, if the caller's permissions keep changing concurrently.
+/// The maximum number of attempts to activate the staged snapshot. An attempt is repeated if the
+/// caller's permissions changed concurrently.
 const SWAP_ATTEMPTS_MAX: usize = 5;
 
 /// An uploaded snapshot file, as a stream of chunks.
@@ -114,10 +115,12 @@ async fn restore_unaudited(
         return Err(Error::internal("the staged snapshot does not match the uploaded one").into());
     }
     let now = UnixMillis::new(pipeline.state.node.cluster_time_ms());
+    // Pause lease expiration until an operator resumes it.
     let mut txn = Txn::default();
     txn.insert_plain::<ExpirationHolds>(&(), &now)
         .map_err(Error::from)?;
-    // Invalidate existing watches, whatever revision they have reached.
+    // Write a record that marks the restore. It invalidates existing watches, whatever revision
+    // they have reached.
     txn.insert_plain::<RestoreMarks>(&(), &())
         .map_err(Error::from)?;
     if let Some(wrapped_key) = &wrapped_key {
@@ -128,7 +131,7 @@ async fn restore_unaudited(
     let mut attempts = 1;
     let revision = loop {
         // The upload may have taken a long time. The caller must still be authorized at the moment
-        // of the swap.
+        // when the snapshot is activated.
         let auth_reads = pipeline.still_allowed(&options, context).await?;
         // The transaction emits no events, so the barrier has nothing more to encrypt.
         let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;

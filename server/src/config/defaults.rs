@@ -15,11 +15,12 @@ pub const MAX_LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
 pub const HEARTBEAT_MS: u64 = 50;
 /// Shortest election timeout, if neither timeout is configured.
 pub const ELECTION_MIN_MS: u64 = election_min_ms(ELECTION_MAX_MS);
-/// Longest election timeout, and the lease that a voter promises its leader.
+/// Longest election timeout. It is also the leader lease: the time after hearing from the leader
+/// during which a voter does not vote for another node.
 pub const ELECTION_MAX_MS: u64 = 1_000;
 
-/// Returns the default shortest election timeout for a longest one. The floor is the default of
-/// earlier releases, so that their configurations stay valid.
+/// Returns the default shortest election timeout, given the longest one. The floor of 250 ms is the
+/// default of earlier releases, so that their configurations stay valid.
 pub const fn election_min_ms(election_max_ms: u64) -> u64 {
     match election_max_ms * 3 / 4 {
         ..250 => 250,
@@ -50,7 +51,8 @@ pub const SNAPSHOT_RETAIN: u64 = 1;
 pub const SNAPSHOT_RETAIN_MAX: u64 = 10_000;
 /// The longest interval of a snapshot schedule.
 pub const SNAPSHOT_INTERVAL_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
-/// Maximum number of snapshot schedules. Each can pin a view and buffer an upload.
+/// Maximum number of snapshot schedules. Each can keep an old version of the state alive and buffer
+/// an upload.
 pub const SNAPSHOT_SCHEDULES_MAX: usize = 8;
 /// Maximum length of a schedule's name, file prefix, bucket and region.
 pub const SNAPSHOT_NAME_BYTES_MAX: usize = 64;

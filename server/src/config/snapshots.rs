@@ -21,7 +21,7 @@ pub struct SnapshotSchedule {
     pub interval: Duration,
     /// `retain`, which is at least 1.
     pub retain: u64,
-    /// `file_prefix` and the stanza's name, with which every file name starts.
+    /// The start of every snapshot file name: `file_prefix`, a hyphen and the stanza's name.
     pub stem: String,
     /// The destination.
     pub storage: SnapshotStorage,
@@ -89,7 +89,8 @@ pub(super) fn read(
     })
 }
 
-/// Checks the schedules of all files. Two that named their files alike would delete each other's.
+/// Checks the schedules from all configuration files. Two schedules with the same file name prefix
+/// would delete each other's snapshots.
 pub(super) fn check(
     schedules: Vec<SnapshotSchedule>,
 ) -> Result<Vec<SnapshotSchedule>, ConfigError> {

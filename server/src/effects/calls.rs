@@ -7,12 +7,12 @@ use zeroize::Zeroizing;
 use super::{credentials::commit, https, registry::Drivers, service_account};
 use crate::{error::Error, state::State};
 
-/// Executes an external call. A computation uses at most one CPU and does not wait for a worker, so
-/// the pipeline runs those of clients in its own pools instead.
+/// Executes an external call. A computation runs on a single thread and starts without queueing, so
+/// the pipeline runs computations that clients request in its own bounded pools instead.
 ///
 /// # Errors
-/// A computation fails, or an intent record cannot be committed in time or has lost its mount. A
-/// rejection or timeout from an external system is a result, not an error.
+/// A computation fails, or an intent record cannot be committed in time or its mount no longer
+/// exists. A rejection or timeout from an external system is a result, not an error.
 pub async fn execute(
     call: &ExternalCall,
     state: &State,
@@ -45,7 +45,7 @@ pub async fn execute(
     })
 }
 
-/// Runs a computation on the blocking thread pool. `held` is dropped when it finishes.
+/// Runs a computation on the blocking thread pool. `guard` is dropped when it finishes.
 pub(crate) async fn compute_blocking(
     work: Computation,
     input: Zeroizing<Vec<u8>>,

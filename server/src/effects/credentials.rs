@@ -59,8 +59,8 @@ struct Outage {
 }
 
 impl CredentialManager {
-    /// Wakes the revocation worker. Apply calls this just before a newly queued revocation becomes
-    /// readable.
+    /// Wakes the revocation worker. The Raft state machine calls this while applying an entry, just
+    /// before the newly queued revocation becomes readable.
     pub fn notify_queued(&self) {
         self.wake.notify_one();
     }
@@ -93,7 +93,8 @@ impl CredentialManager {
         found.map(|outages| outages.problem.clone())
     }
 
-    /// Records an outage. The connection backs off exponentially, which frees its slot for others.
+    /// Records an outage. The connection backs off exponentially, so that its revocation task slot
+    /// is free for other connections.
     fn record_outage(&self, connection: ConnectionKey, problem: String) {
         let (mut outages, at) = (self.outages(), Instant::now());
         let max_backoff = Duration::from_millis(DATABASE_RETRY_MS_MAX);
@@ -117,7 +118,7 @@ impl CredentialManager {
         for driver in self.drivers.databases() {
             driver.sweep();
         }
-        // A connection with pending revocations would have been retried by now.
+        // Drop old outages: a connection with pending revocations would have been retried by now.
         self.outages()
             .retain(|_, outage| outage.retry_at.elapsed() < SWEEP_INTERVAL);
     }
@@ -130,7 +131,7 @@ impl CredentialManager {
 /// A function that plans a transaction from the current state.
 pub type TxnPlanner<'a> = &'a (dyn Fn(Context<'_>, &mut dyn Random) -> Result<Txn, Error> + Sync);
 
-/// Commits the transaction that `rule` plans. Returns `false` if it was empty.
+/// Commits the transaction that `planner` returns. Returns `false` if it was empty.
 ///
 /// # Errors
 /// The state cannot be read or written in time.

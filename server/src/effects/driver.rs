@@ -12,11 +12,12 @@ use zeroize::Zeroizing;
 /// This cluster's ID. Restoring a snapshot never copies it to another cluster.
 pub type ClusterId = [u8; 16];
 
-/// A database user's name, and the key of the lease that it was created for.
+/// A database user's name, and the key of the lease that it was created for. Both come from the
+/// marker that `create_user` stores with the user.
 pub type MarkedUser = (String, NameChain);
 
-/// Returns whether a change may still be sent. Once it is false, another node may treat the attempt
-/// as abandoned.
+/// A callback that returns whether statements may still be sent to the database. Once it returns
+/// false, another node may treat the attempt as abandoned.
 pub type IsInTime<'a> = &'a (dyn Fn() -> bool + Sync);
 
 /// The result of creating a credential. It has no `Debug`, because it may hold secrets.
@@ -44,13 +45,13 @@ pub trait DatabaseDriver: Send + Sync {
     /// pooled.
     async fn test_connection(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome;
 
-    /// Like `test_connection`, and also checks that the user can revoke the users that the
-    /// connection has created.
+    /// Like `test_connection`, and also checks that the connection's admin user can revoke the
+    /// users that were created through the connection.
     async fn check_admin(&self, server: &DatabaseServer, deadline: Instant) -> DatabaseOutcome;
 
-    /// Creates the user for a lease, provided that `is_in_time` holds when the statements are sent.
-    /// Marks the user with the lease, the cluster and the connection. Also returns whether the user
-    /// may now exist.
+    /// Creates the user for a lease, provided that `is_in_time` returns true when the statements
+    /// are sent. Stores a marker with the user that identifies the lease, the cluster and the
+    /// connection. Also returns whether the user may now exist.
     async fn create_user(
         &self,
         server: &DatabaseServer,
@@ -73,16 +74,16 @@ pub trait DatabaseDriver: Send + Sync {
     /// users that cannot be revoked do not block others indefinitely.
     ///
     /// # Errors
-    /// The server is unreachable, or busy with other work.
+    /// The database is unreachable, or busy with other work.
     async fn drop_users(
         &self,
         server: &DatabaseServer,
         users: &[DatabaseUserRevocation],
     ) -> Result<Vec<Option<String>>, String>;
 
-    /// Sets a password, provided that `is_in_time` holds when the statements are sent. Without
-    /// statements, only waits for any rotation in progress. Also returns whether this attempt may
-    /// have changed the password.
+    /// Sets a password, provided that `is_in_time` returns true when the statements are sent.
+    /// Without statements, only waits for any rotation in progress. Also returns whether this
+    /// attempt may have changed the password.
     async fn set_password(
         &self,
         server: &DatabaseServer,
@@ -91,7 +92,7 @@ pub trait DatabaseDriver: Send + Sync {
         deadline: Instant,
     ) -> (DatabaseOutcome, CreationOutcome);
 
-    /// Returns whether the server accepts the configured password, or `None` if that cannot be
+    /// Returns whether the database accepts the configured password, or `None` if that cannot be
     /// determined.
     async fn accepts_password(&self, server: &DatabaseServer, deadline: Instant) -> Option<bool>;
 
@@ -111,7 +112,7 @@ pub trait DatabaseDriver: Send + Sync {
     /// Drops a connection's pool, so that the next call opens new sessions.
     fn reset(&self, connection: &ConnectionKey);
 
-    /// Ends a connection's backoff, so that the next caller tries the server immediately.
+    /// Ends a connection's backoff, so that the next caller tries the database immediately.
     fn retry_now(&self, connection: &ConnectionKey);
 
     /// Closes sessions that have been idle too long, and drops unused pools.

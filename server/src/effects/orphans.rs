@@ -1,9 +1,11 @@
 //! Drops database users that lost their leases in a restore, because they were created after the
 //! snapshot was taken.
 //!
-//! Each user carries a marker. Once an operator resumes expiration, the active node finds the
-//! marked users that have no lease and drops them. The marker names this cluster, because the
-//! cluster that the snapshot came from may still be running and using its own users.
+//! Each user that Tenure creates carries a marker in the database, which identifies its cluster,
+//! connection and lease. A restore pauses lease expiration. Once an operator resumes it, the active
+//! node finds the marked users that have no lease and drops them. Only users marked with this
+//! cluster's ID are dropped, because the cluster that the snapshot came from may still be running
+//! and using its own users.
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -26,11 +28,11 @@ use crate::{
     state::State,
 };
 
-/// The timeout for one step.
+/// The timeout for one state read or database query.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Spawns the search, which runs until it completes or `deactivated` is cancelled. A restore starts
-/// a new activation, and so a new search.
+/// Spawns the search, which runs until it completes or `deactivated` is cancelled. After a restore
+/// the node becomes active again, which starts a new search.
 pub fn start(state: State, credentials: Arc<CredentialManager>, deactivated: CancellationToken) {
     tokio::spawn(deactivated.run_until_cancelled_owned(async move {
         let search = OrphanSearch { state, credentials };
@@ -61,7 +63,7 @@ enum SearchOutcome {
     Complete,
     /// The search failed on some connections.
     Partial,
-    /// Expiration is held, so nothing is dropped yet.
+    /// Expiration is still paused after the restore, so nothing is dropped yet.
     Held,
 }
 
@@ -73,6 +75,7 @@ struct OrphanSearch {
 impl OrphanSearch {
     async fn search_all(&self, done: &mut BTreeSet<ConnectionKey>) -> Result<SearchOutcome, Error> {
         let start = self.read_state(|context| {
+            // There is nothing to do unless a snapshot has been restored.
             if context.view.peek_row::<RestoreMarks>(&())?.is_none() {
                 return Ok(ControlFlow::Break(SearchOutcome::Complete));
             }
@@ -132,14 +135,16 @@ impl OrphanSearch {
             // an orphan.
             let orphans = self.read_state(|context| {
                 let mut orphans = Vec::new();
-                // Another restore has happened in the meantime.
+                // Expiration is paused again, so another restore has happened in the meantime.
                 if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
                     return Ok(orphans);
                 }
                 for (name, lease) in marked {
                     if context.view.peek_revision::<Records>(&lease)?.is_none() {
                         orphans.push(DatabaseUserRevocation {
-                            // Its role is unknown, so it shares an owner with no other user.
+                            // Users with the same source have their objects reassigned to the same
+                            // owner. The path that issued this user is unknown, so give it a source
+                            // of its own.
                             source: name.clone(),
                             is_retry: false,
                             name,

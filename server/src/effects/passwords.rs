@@ -82,7 +82,7 @@ struct RotationDeps {
 struct PasswordRotator {
     deps: RotationDeps,
     /// One task per busy connection. Each returns its connection and its results, and is aborted
-    /// when this is dropped.
+    /// when the rotator is dropped.
     tasks: JoinSet<(ConnectionKey, Vec<RotationAttempt>)>,
     busy: BTreeSet<ConnectionKey>,
     backoffs: RotationBackoffs,
@@ -91,8 +91,8 @@ struct PasswordRotator {
 /// A password that was due, and whether it was rotated.
 type RotationAttempt = (PasswordOwner, bool);
 
-/// The retry time and current backoff of each password whose rotation failed. Backing off frees its
-/// slot for others.
+/// The retry time and current backoff of each password whose rotation failed. Backing off leaves
+/// the task slots free for other passwords.
 #[derive(Default)]
 struct RotationBackoffs(BTreeMap<PasswordOwner, (Instant, Duration)>);
 
@@ -217,7 +217,8 @@ impl RotationDeps {
     }
 
     async fn rotate_due(&self, target: &PasswordOwner) -> Result<(), Error> {
-        // The planner runs again after a conflict, so only its last rotation counts.
+        // The planner runs again after a commit conflict, so only the rotation from its last run
+        // counts.
         let planned = Mutex::new(None);
         let take = || {
             planned
@@ -333,12 +334,14 @@ pub async fn rotate(
     }
 }
 
-/// Determines which password is in effect, from whether the old and the new one can log in, and
-/// whether this attempt set the new one. A server that requires no password accepts both.
+/// Determines which password is in effect, from whether the database accepts the old and the new
+/// one, and whether this attempt set the new one. A database that requires no password accepts
+/// both.
 fn verified_outcome(is_set: bool, old: Option<bool>, next: Option<bool>) -> RotationOutcome {
     match (old, next) {
         (_, Some(true)) if is_set => RotationOutcome::Changed,
-        // A connection pooler may use its own password list, and a replica may lag.
+        // The new password was set but could not be verified: a connection pooler may use its own
+        // password list, and a replica may lag.
         _ if is_set => RotationOutcome::Unverified,
         (Some(false), Some(true)) => RotationOutcome::Changed,
         (Some(true), Some(false)) => RotationOutcome::Unchanged,
@@ -375,7 +378,7 @@ mod tests {
         assert!(backoffs.can_retry(&target("a"), now) && backoffs.0.is_empty());
     }
 
-    /// A password that the server has set is kept even if only the old one can log in.
+    /// A password that the database reported as set is kept even if only the old one can log in.
     #[test]
     fn no_password_is_discarded_until_the_other_is_verified() {
         let (yes, no) = (Some(true), Some(false));

@@ -38,10 +38,10 @@ impl Drivers {
         &self.databases
     }
 
-    /// Returns the driver for a server.
+    /// Returns the driver for a database.
     ///
     /// # Errors
-    /// No driver is registered for the server's plugin name.
+    /// No driver is registered for the database's plugin name.
     pub fn database(&self, server: &DatabaseServer) -> Result<&dyn DatabaseDriver, String> {
         let mut drivers = self.databases.iter();
         match drivers.find(|driver| driver.plugin_name() == server.plugin) {
@@ -71,7 +71,8 @@ impl Drivers {
         self.aws.call(call, deadline).await
     }
 
-    /// Returns how long after its lease was committed a credential's creation may still be sent.
+    /// Returns how long after its lease was committed the request that creates a credential may
+    /// still be sent, in milliseconds.
     pub fn create_begin_ms_max(spec: &CreateCredential) -> u64 {
         match spec {
             CreateCredential::Aws(_) => AWS_ISSUE_BEGIN_MS_MAX,
@@ -79,8 +80,9 @@ impl Drivers {
         }
     }
 
-    /// Creates a credential, provided that `is_in_time` holds when the request is sent. Also
-    /// returns whether the credential now exists.
+    /// Creates a credential, provided that `is_in_time` returns true when the request is sent.
+    /// `marker` is the lease and cluster to record with a database user. Also returns whether the
+    /// credential now exists.
     pub async fn create(
         &self,
         spec: &CreateCredential,

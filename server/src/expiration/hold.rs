@@ -1,4 +1,5 @@
-//! The hold that a restore puts on expiration.
+//! The expiration hold: after a snapshot is restored, expired records are not deleted until an
+//! operator resumes expiration.
 
 use tenure_core::{
     state::{ExpirationHolds, read_plain},
@@ -17,7 +18,7 @@ use crate::{error::Error, state::StateView};
 /// # Errors
 /// Fails if the state cannot be read.
 pub fn expiration_hold(state: &StateView) -> Result<Option<UnixMillis>, Error> {
-    // Only a restore writes a hold.
+    // Only a restore writes the hold record, so skip the read if there has never been one.
     match state.0.restores() {
         0 => Ok(None),
         _ => Ok(read_plain::<ExpirationHolds>(state, &())?),

@@ -1,4 +1,4 @@
-//! How long the manager sleeps when no job has work.
+//! Computes how long the expiration manager sleeps when no job has work.
 
 use std::time::Duration;
 
@@ -20,8 +20,9 @@ pub(super) struct IdleWait {
     pub(super) timeout: Duration,
 }
 
-/// Returns how long to sleep. Due rows do not wake the manager while the expiry job cannot run,
-/// either because it is held or because the whole job is in the retry queue.
+/// Returns how long to sleep. Due rows do not wake the manager while the expiry job cannot run:
+/// either expiration is suspended after a restore (`is_expiration_held`), or the whole job is in
+/// the retry queue.
 pub(super) fn idle_wait(
     due: &DueCursor,
     retry_queue: &RetryQueue,
@@ -38,7 +39,7 @@ pub(super) fn idle_wait(
     Ok(sleep_until(token::next_due(view, due)?, now))
 }
 
-/// Sleeps until the next row is due, for between 1 ms and `SLEEP_MAX`.
+/// Returns a wait that lasts until the next row is due, but between 1 ms and `SLEEP_MAX`.
 fn sleep_until(next: Option<UnixMillis>, now: UnixMillis) -> IdleWait {
     let until = next.unwrap_or(UnixMillis::new(u64::MAX));
     let remaining = Duration::from_millis(until.get().saturating_sub(now.get()));
@@ -68,7 +69,7 @@ mod tests {
         assert_eq!((ms(at(9_000)), ms(None)), (250, 250));
     }
 
-    /// Newly written rows must not wake it either, or each new lease would trigger a step.
+    /// Newly written rows must not wake the manager either, or each new lease would trigger a step.
     #[test]
     fn due_rows_do_not_wake_manager_while_expiry_cannot_run() {
         let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));

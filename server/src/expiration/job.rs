@@ -1,4 +1,7 @@
 //! The interface between the expiration manager and its jobs.
+//!
+//! After a snapshot is restored, expiration is "held": expired records are not deleted until an
+//! operator resumes it. Work that fails is "deferred": it waits in the retry queue for a backoff.
 
 use std::sync::Arc;
 
@@ -64,7 +67,7 @@ impl JobKind {
         }
     }
 
-    /// Returns whether the job can run: it is neither held nor deferred as a whole.
+    /// Returns whether the job can run: its condition is met, and it is not deferred as a whole.
     pub(super) fn can_run(self, held: bool, retry_queue: &RetryQueue) -> bool {
         let runs = match self.runs {
             Runs::Always => true,
@@ -75,15 +78,16 @@ impl JobKind {
     }
 }
 
-/// How the hold after a restore affects a job.
+/// Whether a job runs while expiration is held after a restore.
 #[derive(Clone, Copy)]
 pub(super) enum Runs {
-    /// The hold has no effect. Revocation cleanup must continue: a revocation is final, and only
-    /// its cleanup revokes credentials in external systems.
+    /// The job runs in either case. Revocation cleanup must continue: a revocation is final, and
+    /// only its cleanup revokes credentials in external systems.
     Always,
-    /// The job deletes by expiry time, and a record may have been renewed since the snapshot.
+    /// The job stops while expiration is held, because it deletes by expiry time and a record may
+    /// have been renewed since the snapshot.
     UnlessHeld,
-    /// The job takes over part of a held job's work.
+    /// The job runs only while expiration is held, to take over part of a stopped job's work.
     WhileHeld,
 }
 

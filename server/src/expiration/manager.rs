@@ -1,5 +1,5 @@
-//! The manager's loop: plans a step of the next job that has work, commits it, and adjusts the
-//! job's batch size to the result.
+//! The expiration manager's loop: plans a step of the next job that has work, commits it, and
+//! adjusts the job's batch size to the result.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -122,6 +122,7 @@ impl Manager {
         let deadline = Instant::now() + STEP_TIMEOUT;
         self.retry_deferred();
         let pinned = self.pin(deadline).await?;
+        // After a restore, expiration is held (suspended) until an operator resumes it.
         let held = expiration_hold(&pinned.state)?.is_some();
         self.reporter.report_hold(held);
         // Fetch the keys after pinning, so that they can decrypt everything in the pinned state.
@@ -160,7 +161,8 @@ impl Manager {
         Ok(StepOutcome::Idle(idle))
     }
 
-    /// Pins the state, and rewinds the cursors to the earliest newly written expiry time.
+    /// Takes a consistent view of the state, and rewinds the time index cursors to the earliest
+    /// newly written expiry time.
     async fn pin(&mut self, deadline: Instant) -> Result<Pinned, Error> {
         let deps = &self.shared.deps;
         // Take the wakeup before pinning the state, and rewind the cursors even if this step fails.
@@ -173,8 +175,8 @@ impl Manager {
         Ok(pinned)
     }
 
-    /// Plans and commits a step that covers at most `rows` rows. A job that has work uses its turn,
-    /// whatever the result.
+    /// Plans and commits a step that covers at most `rows` rows. A job that has work uses up its
+    /// round-robin turn, whatever the result.
     async fn attempt(
         &mut self,
         kind: JobKind,

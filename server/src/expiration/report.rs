@@ -1,4 +1,4 @@
-//! Reports the manager's health problems and the size of its retry queue.
+//! Reports the expiration manager's health problems and the size of its retry queue.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,6 +31,7 @@ impl Reporter {
         }
     }
 
+    /// Reports whether expiration is suspended after a restore.
     pub(super) fn report_hold(&self, held: bool) {
         match held {
             false => self.problems.clear(HELD),

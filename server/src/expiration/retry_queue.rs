@@ -25,7 +25,8 @@ pub(super) enum DeferredItem {
 #[derive(Debug, Default)]
 pub(super) struct RetryQueue {
     items: BTreeSet<DeferredItem>,
-    /// The earliest expiry time among the items. The cursors have moved past it.
+    /// The earliest expiry time among the items. The time index cursors have already moved past it,
+    /// so they must be rewound for the retry.
     due_from: Option<UnixMillis>,
     /// The time of the next retry, and the current backoff.
     retry: Option<(Instant, Duration)>,

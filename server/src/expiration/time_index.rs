@@ -13,13 +13,15 @@ const TRIM_AFTER_ROWS: usize = 4_096;
 pub(super) struct TimeIndexCursors {
     /// Positioned after the last processed row.
     pub(super) due: DueCursor,
-    /// Positioned after the last row scanned for idempotency records. It is separate from `due`,
-    /// because the held rows still have to be processed.
+    /// Positioned after the last row scanned for idempotency records while expiration is suspended
+    /// after a restore. It is separate from `due`, because the token and lease rows that this scan
+    /// skips still have to be processed.
     pub(super) responses: DueCursor,
-    /// Where the last trim ended. The next two fields count the rows deleted since, and hold their
-    /// latest expiry time.
+    /// Where the last trim (range deletion) ended.
     pub(super) trimmed: DueCursor,
+    /// The number of rows deleted individually since the last trim.
     deleted: usize,
+    /// The latest expiry time among the deleted rows.
     deleted_to: Option<UnixMillis>,
 }
 

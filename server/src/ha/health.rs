@@ -122,7 +122,8 @@ impl DiskMonitor {
     }
 }
 
-/// A watch's slot: one of its connection's own, or one that all connections share.
+/// The capacity that a `Watch` stream occupies: a slot reserved for its connection, or one from the
+/// pool that all connections share.
 type WatchSlot = Either<HealthWatchSlot, Slot<ClientNetwork>>;
 
 /// The health service. Clones share the disk probe and the limit on watches.
@@ -177,8 +178,8 @@ impl HealthService {
         }
     }
 
-    /// Admits a watch. None is ever evicted, because its client would return at once and evict
-    /// another.
+    /// Acquires a slot for a `Watch` stream. An existing stream is never evicted, because its
+    /// client would reconnect at once and evict another.
     fn admit_watch<T>(&self, request: &Request<T>) -> Option<WatchSlot> {
         let connection = request.extensions().get::<ConnInfo>();
         if let Some(own) = connection.and_then(ConnInfo::try_acquire_health_watch) {

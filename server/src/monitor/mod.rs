@@ -33,7 +33,8 @@ pub async fn run(
     changes: Arc<RecordChanges>,
     certificates: Vec<(String, TlsReload)>,
 ) {
-    // These are separate loops, so that a hung disk does not stop the checks that need none.
+    // These are separate loops, so that a hung disk does not stop the checks that do not read from
+    // it.
     tokio::join!(
         check_memory(&instance, certificates),
         check_state(&instance, changes),

@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl RenewerState {
-    /// Applies the result of a message that was sent at `sent`.
+    /// Applies the result of a message that was sent at `sent_at`.
     pub(in crate::renewer) fn apply_response(
         &self,
         sent: Instant,
@@ -59,8 +59,8 @@ impl RenewerState {
 }
 
 impl State {
-    /// Returns the plan that a message sent at `sent` applies to. Returns `None` if the entry has
-    /// since been removed or added again.
+    /// Returns the plan that a message sent at `sent_at` applies to. Returns `None` if the entry
+    /// has since been removed or added again.
     fn current_plan(&mut self, sent: Instant, key: &Renewable) -> Option<&mut RenewalPlan> {
         let (added_at, plan) = match key {
             Renewable::Token => return None,
@@ -108,8 +108,8 @@ impl State {
             reason @ ("LEASE_NOT_RENEWABLE" | "LEASE_MAX_TTL_REACHED") => {
                 let ends_at = plan.ends_at();
                 plan.stop_renewing(ends_at);
-                // Without an expiry time there will be no more events, unless the caller reports
-                // the revocation.
+                // Stop tracking the lease: without an expiry time it would produce no more events,
+                // unless the caller reported its revocation.
                 if ends_at.is_none() && self.is_own_lease(&key) {
                     self.remove(&key);
                 }

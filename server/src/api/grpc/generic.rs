@@ -177,8 +177,9 @@ async fn serve_as<C: Generic>(
         let wrapped = super::attach_wrap_info(Response::new(CallResponse::wrapped(info)));
         match wrap_requested {
             true => wrapped,
-            // This is a rewrap. The caller has no reason to check the metadata and its old token is
-            // spent, so the new token must be in the message.
+            // The caller did not request wrapping, so this is a rewrap. The caller has no reason to
+            // check the metadata, and its old token is spent, so the new token must be in the
+            // message.
             false => wrapped.map(|_| CallResponse::new(C::answer(found))),
         }
     }))

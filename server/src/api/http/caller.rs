@@ -11,8 +11,8 @@ use crate::{
     },
 };
 
-/// The page that a generic `List` call requests. It travels in the request's extensions, so that
-/// policies do not treat it as a parameter.
+/// The page that a gRPC `List` call requests when it is served through an HTTP route. It travels in
+/// the request's extensions, so that policies do not treat it as a parameter.
 #[derive(Clone)]
 pub struct Page(pub ListWindow);
 
@@ -37,7 +37,7 @@ impl HttpCaller {
     }
 
     /// Returns the call options. An HTTP list returns all pages, or a window of them, in one
-    /// response. A generic gRPC call supplies its own page.
+    /// response. A gRPC `List` call that was translated to HTTP supplies its own page.
     pub fn options(&self, window: ListWindow) -> CallOptions {
         let page = self.extensions.get::<Page>();
         let no_forwarding = self.metadata.get("x-vault-no-request-forwarding");

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{api::Services, error::Error};
 
-/// The response to a generic call.
+/// The response to a generic call: a `SecretsService` call that is served through an HTTP route.
 #[derive(Default)]
 pub struct GenericResponse {
     /// The data as a JSON object, or empty if there is none.

@@ -20,7 +20,7 @@ const FORCE: &str = "/v1/sys/leases/revoke-force/{prefix...}";
 const LEASES_PATH: &str = "/v1/sys/leases";
 
 impl HttpCall for v1::GrantLeaseRequest {
-    /// Vault has no such route: it lets a client lease a resource of its own.
+    /// Lets a client lease a resource of its own. Vault has no such route.
     const ROUTES: &'static [Route] = &[write("/v1/sys/leases/grant/{path...}")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {

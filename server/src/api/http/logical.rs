@@ -55,7 +55,7 @@ impl HttpCall for v1::ReadRequest {
             // A directory has no value of its own.
             return Err(Error::new(Code::NotFound, "SECRET_NOT_FOUND", ""));
         }
-        // The backend reviews the parameters.
+        // Take the query, because the backend itself checks for unknown parameters.
         let data = parameters(&std::mem::take(&mut input.query));
         Ok(Self {
             path,

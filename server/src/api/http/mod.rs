@@ -158,7 +158,8 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     let (parts, body) = request.into_parts();
     let uri = &parts.uri;
     if let Some(location) = with_single_slashes(uri) {
-        // Drain the body first, for the reason given below.
+        // Read the body before responding, because many clients send all of it before they read the
+        // response.
         drop(body::read(body).await);
         return Ok(Reply::redirect(location));
     }

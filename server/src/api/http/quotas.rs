@@ -27,7 +27,8 @@ fn number(input: &mut Input, field: &'static str) -> Result<u64, Error> {
         .map_err(|_| Error::invalid_argument(format!("{field}: must not be negative")))
 }
 
-/// Takes the fields that clients copy from a read. The path determines both.
+/// Consumes `type` and `name`, which clients copy from a read response. Both are ignored, because
+/// the path determines them.
 fn take_echoed_fields(input: &mut Input) -> Result<(), Error> {
     for field in ["type", "name"] {
         input.fields.text(field)?;

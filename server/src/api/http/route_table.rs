@@ -148,8 +148,9 @@ impl<C: HttpCall> Unary for C {
     }
 }
 
-/// Marks requests that have no `HttpCall` routes. `sys::UNAUTHENTICATED_ROUTES` has those that a
-/// sealed node serves, and a login is a write to a path in its mount.
+/// Marks requests that have no `HttpCall` routes. The routes of the calls that a sealed node serves
+/// are in `sys::UNAUTHENTICATED_ROUTES`, and a login over HTTP is a write to a path in the auth
+/// method's mount.
 macro_rules! served_elsewhere {
     ($($request:ident),*) => {$(
         impl Unary for v1::$request {

@@ -20,12 +20,13 @@ pub const MOUNT: &[Unsupported] = &[
         "enable the auth method first, then set user_lockout_config at its tune endpoint",
     ),
     Unsupported::ignored(&["plugin_name", "config.plugin_name", "config.options"]),
-    // It belongs in `config`.
+    // These fields belong in `config`, and are ignored at the top level.
     Unsupported::ignored(&["force_no_cache", "listing_visibility"]).with_default("false"),
 ];
 pub const TUNE: &[Unsupported] = &[
     PLUGIN_VERSION,
-    // Vault's clients send it with every tune request, and Vault ignores it there too.
+    // Vault's clients send `force_no_cache` with every tune request, and Vault ignores it there
+    // too.
     Unsupported::ignored(&["force_no_cache", "plugin_name"]).with_default("false"),
 ];
 pub const TUNE_TOKENS: &[Unsupported] = &[

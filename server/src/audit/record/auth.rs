@@ -105,6 +105,7 @@ pub(super) struct Rule<'a> {
     pub(super) policies: Vec<&'a str>,
 }
 
+/// The `auth` object of an HTTP response: a token that the request issued or renewed.
 #[derive(Deserialize)]
 pub(super) struct RenderedAuth {
     pub(super) client_token: String,

@@ -94,7 +94,7 @@ async fn tar_can_list_the_archive() {
 async fn truncated_archive_is_rejected() {
     for count in 0..frames().len() {
         let mut sent: Vec<_> = frames().into_iter().take(count).map(Ok).collect();
-        sent.push(Err(Error::internal("broken off").into()));
+        sent.push(Err(Error::internal("interrupted").into()));
         let (archive, is_complete) = packed(sent).await;
         assert!(!is_complete && unpacked(&archive, 512).is_err());
         let last = LAST_MEMBER.as_bytes();

@@ -194,7 +194,7 @@ fn user_to_delete(url: &str, account_id: &str) -> AwsUserRevocation {
     }
 }
 
-/// Catches a missing account comparison, which would count the second user as deleted.
+/// Without the account ID comparison, the second user would wrongly count as deleted.
 #[tokio::test]
 async fn missing_user_counts_as_deleted_only_in_its_own_account() {
     let (url, _) = mock_server(|request| match request.contains("getcalleridentity") {
@@ -209,8 +209,7 @@ async fn missing_user_counts_as_deleted_only_in_its_own_account() {
     assert!(problem.contains("account 2"), "{problem}");
 }
 
-/// Catches treating every error as specific to the user, which would count as a failed attempt for
-/// it.
+/// An error that affects the whole account must not count as a failed attempt to revoke one user.
 #[tokio::test]
 async fn account_wide_errors_are_not_attributed_to_a_user() {
     let responders: [Responder; 3] = [
@@ -235,7 +234,7 @@ async fn account_wide_errors_are_not_attributed_to_a_user() {
     assert!(rejected[0].is_some());
 }
 
-/// Catches assuming that an AWS error means nothing was created, which would leak the user.
+/// An AWS server error does not prove that nothing was created. Assuming so would leak the user.
 #[tokio::test]
 async fn user_may_exist_after_a_server_error() {
     let responders: [(Responder, _, _); 2] = [

@@ -82,8 +82,9 @@ const SELF_SERVICE_ATTACHMENTS: [Attachment; 5] = [
 ];
 
 impl AwsClient {
-    /// Runs the actions that create a credential, as long as `is_in_time` holds. Also returns
-    /// whether any part of the credential now exists.
+    /// Runs the actions that create a credential. Stops early if `is_in_time` returns false, which
+    /// means that the time allowed for creating it has passed. Also returns whether any part of the
+    /// credential now exists.
     pub async fn create(
         &self,
         spec: &AwsCredentialSteps,
@@ -129,7 +130,8 @@ impl AwsClient {
         let deletions: Vec<_> = deletions.collect().await;
         let results = deletions.into_iter().map(|deletions| match deletions {
             Ok(()) => Ok(None),
-            // An error that is not specific to this user must not count as its failed attempt.
+            // An error that is not specific to this user must not count as a failed attempt to
+            // revoke the user.
             Err(error) if error.affects_all_requests() => Err(error.into_message()),
             Err(error) => Ok(Some(error.into_message())),
         });

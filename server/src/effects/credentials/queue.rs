@@ -59,7 +59,7 @@ struct RevocationDeps {
 
 struct RevocationWorker {
     deps: RevocationDeps,
-    /// One task per busy connection. Each returns its connection, and is aborted when this is
+    /// One task per busy connection. Each returns its connection, and is aborted when the worker is
     /// dropped.
     tasks: JoinSet<ConnectionKey>,
     busy: Vec<ConnectionKey>,
@@ -67,7 +67,8 @@ struct RevocationWorker {
 
 impl RevocationWorker {
     async fn run(&mut self) {
-        // Apply sends its wakeup just before the new rows become readable.
+        // The Raft state machine sends its wakeup just before the new rows become readable, so the
+        // queue is checked again shortly after each wakeup.
         let mut rechecks: [Option<Duration>; 2] = [None; 2];
         let mut last_sweep = Instant::now();
         loop {
@@ -138,8 +139,8 @@ impl RevocationWorker {
     }
 }
 
-/// Returns the idle connections that have revocations due, up to the number of free slots, and the
-/// time until more are due, if known.
+/// Returns the connections that have revocations due and no running task, up to the number of free
+/// task slots. Also returns the time until more revocations are due, if known.
 fn due_connections(
     view: &View<'_>,
     now: UnixMillis,
@@ -184,9 +185,9 @@ fn due_connections(
     Ok((due, next))
 }
 
-/// Gives slots to connections that were unreachable on their last attempt, longest waiting first.
-/// They get at most half of the slots, because each may hold one until it times out, and healthy
-/// connections must still find a slot.
+/// Gives task slots to connections that were unreachable on their last attempt, longest waiting
+/// first. They get at most half of the slots, because each may occupy one until it times out, and
+/// healthy connections must still find a slot.
 fn schedule_retries(
     due: &mut Vec<ConnectionKey>,
     mut retries: Vec<(Instant, ConnectionKey)>,
@@ -210,13 +211,14 @@ struct RevocationBatch {
     results: Vec<(QueuedCredential, RevocationResult)>,
     to_revoke: Vec<CredentialRevocation>,
     queued: Vec<QueuedCredential>,
+    /// Whether to pause after this batch, to leave capacity for client requests.
     is_paced: bool,
 }
 
 impl RevocationBatch {
     /// Records the external system's results, which may cover only the start of the batch. Returns
-    /// the first unprocessed credential. The next batch must start there, or it would wait for all
-    /// later ones.
+    /// the first unprocessed credential. The next batch must start there, or that credential would
+    /// have to wait for all later ones.
     fn record_results(
         &mut self,
         errors: Vec<Option<String>>,
@@ -249,8 +251,8 @@ impl RevocationDeps {
         }
     }
 
-    /// Revokes one batch, explicit revocations first, starting the scan at `last`. Returns `false`
-    /// if nothing was due.
+    /// Revokes one batch, explicit revocations first, starting the scan at `scan_cursor`. Returns
+    /// `false` if nothing was due.
     async fn revoke_batch(
         &self,
         connection: &ConnectionKey,

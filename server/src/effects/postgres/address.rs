@@ -95,7 +95,8 @@ pub(super) struct Address {
     pub target: Target,
 }
 
-/// The kind of server that a connection string asks for. Tenure only works on a writable one in any case.
+/// The kind of PostgreSQL server that a connection string asks for. Whatever the value, Tenure
+/// opens sessions only on a writable one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     Any,
@@ -112,7 +113,7 @@ struct HostLists {
 }
 
 impl Address {
-    /// Parses the server's connection string. Errors name the parameter but never quote a value.
+    /// Parses the database's connection string. Errors name the parameter but never quote a value.
     pub fn parse(server: &DatabaseServer) -> Result<Self, String> {
         Self::from_parameters(server)
             .map_err(|problem| format!("invalid connection_url: {problem}"))
@@ -155,7 +156,8 @@ impl Address {
         Ok(address)
     }
 
-    /// Applies a parameter. One that the client does not know is a server setting, and is returned as an option.
+    /// Applies a parameter. A parameter that is not a client option is treated as a PostgreSQL
+    /// setting, and is returned as a startup option.
     fn set(&mut self, key: &str, value: &str) -> Result<Option<String>, String> {
         match (key, value) {
             ("dbname", name) => _ = self.config.dbname(name),
@@ -186,7 +188,8 @@ impl Address {
                 let seconds: i64 = seconds
                     .parse()
                     .map_err(|_| "connect_timeout must be a number of seconds")?;
-                // To libpq, zero or less means no limit. That would let one silent host hide the others.
+                // To libpq, zero or less means no limit. Keep the default instead, because one
+                // unresponsive host would otherwise prevent the others from being tried.
                 if let Ok(seconds @ 1..) = u32::try_from(seconds) {
                     self.connect_timeout = Duration::from_secs(seconds.into());
                 }
@@ -226,7 +229,8 @@ impl Address {
     }
 }
 
-/// Returns the startup option for a setting such as `search_path`. The server rejects unknown settings by name.
+/// Returns the startup option for a setting such as `search_path`. PostgreSQL rejects an unknown
+/// setting with an error that names it.
 fn server_setting(key: &str, value: &str) -> Result<String, String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '.';
     if key.is_empty() || !key.chars().all(is_name) {

@@ -1,5 +1,6 @@
-//! Opens a session on the writable host of a connection. A standby cannot change users, and because it may lag, a
-//! user that is missing there may still exist.
+//! Opens a session on the writable PostgreSQL host of a connection. Standby hosts are skipped: a
+//! standby cannot change users, and because it may lag, a user that is missing there may still
+//! exist on the primary.
 
 use std::{
     net::SocketAddr,

@@ -1,5 +1,5 @@
-//! Executes calls to PostgreSQL servers, on the active node only. Each configured connection has a
-//! small pool of sessions. While a server is unreachable, one caller at a time probes it, and the
+//! Executes calls to PostgreSQL, on the active node only. Each configured connection has a small
+//! pool of sessions. While a database is unreachable, one caller at a time probes it, and the
 //! others fail immediately.
 
 mod address;
@@ -54,7 +54,7 @@ struct Pool {
     outage: Mutex<Option<Outage>>,
 }
 
-/// The backoff state of an unreachable server.
+/// The backoff state of an unreachable database.
 struct Outage {
     problem: String,
     /// The earliest time for the next attempt.
@@ -275,7 +275,9 @@ impl DatabaseDriver for PostgresDriver {
                 break;
             }
         }
-        // Record the failure for users that were not reached, or their retry would miss open sessions.
+        // The batch may already have dropped the users that the loop did not reach. Report its
+        // error for them, so that their next attempt counts as a retry and checks for sessions that
+        // are still open.
         if committed.is_some() {
             results.resize(users.len(), committed);
         }
@@ -309,7 +311,7 @@ impl DatabaseDriver for PostgresDriver {
 
 impl PostgresDriver {
     /// Verifies a configuration that is not stored yet, on a session outside the pool. Returns the
-    /// session, or `None` if the server is read-only.
+    /// session, or `None` if the database is read-only.
     async fn verify(
         &self,
         server: &DatabaseServer,
@@ -343,9 +345,9 @@ impl PostgresDriver {
 }
 
 impl Pool {
-    /// Revokes users in one transaction, and returns why that is incomplete, if it is. A working
-    /// session that breaks during the revocation counts as a failure of these users, not as an
-    /// outage.
+    /// Revokes users in one transaction. Returns `None` on success, or else why the revocation is
+    /// incomplete. A working session that breaks during the revocation counts as a failure of these
+    /// users, not as an outage.
     async fn revoke(
         &self,
         users: &[DatabaseUserRevocation],
@@ -369,12 +371,14 @@ impl Pool {
             _permit: permit,
         };
         while let Some(mut session) = self.take_idle() {
-            // The server may have disappeared or become read-only since the session was last used.
+            // The database may have disappeared or become read-only since the session was last
+            // used.
             let check_deadline = Instant::now() + Duration::from_millis(DATABASE_CONNECT_MS_MAX);
             if session.is_writable(deadline.min(check_deadline)).await == Ok(true) {
                 return Ok(check_out(session));
             }
-            // Each of the other sessions would take as long to time out.
+            // The check timed out. Drop the other idle sessions, because each would take as long to
+            // fail.
             if Instant::now() >= check_deadline {
                 lock(&self.idle).clear();
             }
@@ -401,7 +405,7 @@ impl Pool {
         }
     }
 
-    /// Fails if the server is in backoff. Otherwise returns the backoff to apply if this attempt
+    /// Fails if the database is in backoff. Otherwise returns the backoff to apply if this attempt
     /// fails.
     fn check_backoff(&self) -> Result<Duration, String> {
         let mut outage = lock(&self.outage);
@@ -412,7 +416,7 @@ impl Pool {
         if now < outage.retry_at {
             return Err(outage.problem.clone());
         }
-        // Hold off other callers while this one probes the server.
+        // Make other callers fail fast while this one probes the database.
         outage.retry_at = now + outage.backoff;
         Ok((outage.backoff * 2).min(Duration::from_millis(DATABASE_RETRY_MS_MAX)))
     }

@@ -1,6 +1,9 @@
 //! Revokes database users: disables their logins, terminates their sessions, and then drops them or
 //! runs their revocation statements. The first two steps never wait for a lock that a user could
 //! hold indefinitely.
+//!
+//! "The admin" is the PostgreSQL user that Tenure logs in as. "The advisory lock" is the PostgreSQL
+//! lock that serializes all of Tenure's changes to roles.
 
 use std::time::Duration;
 
@@ -18,7 +21,8 @@ use crate::limits::{
     DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX,
 };
 
-/// Appears in the error of a commit that `sql/join.sql` prevents.
+/// Appears in the error that PostgreSQL returns when `sql/join.sql` prevents a commit. That script
+/// temporarily makes the admin a member of the user's role, which must never be committed.
 const COMMIT_GUARD: &str = "tenure_commit_guard";
 /// How long a revocation waits for logins that are in progress.
 const LOGIN_WAIT_MS: u64 = 1_000;
@@ -130,7 +134,8 @@ impl Revocation<'_> {
         self.close_sessions(&user_condition, Wait::Always).await
     }
 
-    /// Succeeds if the only user was never created, or is gone with all its sessions.
+    /// Handles users that do not exist in `pg_roles`. Succeeds only for a single user that was
+    /// never created, or that is gone with all its sessions.
     async fn check_missing(&mut self) -> Result<(), SessionError> {
         let [user] = self.users else {
             return Err(SessionError::Rejected("a user does not exist".to_owned()));
@@ -257,8 +262,8 @@ IF failure IS NOT NULL THEN RAISE EXCEPTION '%', failure; END IF; END;"
     do_block(&[array_variable("pids", "int4", pids)], &script)
 }
 
-/// Returns the transaction that drops users or runs their revocation statements. It holds the advisory lock, so it
-/// has one time limit as a whole and does not wait long for a table.
+/// Returns the transaction that drops users or runs their revocation statements. It holds the
+/// advisory lock, so it has one time limit as a whole and does not wait long for a table lock.
 fn remove(users: &[DatabaseUserRevocation]) -> String {
     let mut steps = vec![do_block(
         &[array_variable("names", "name", names(users))],
@@ -310,8 +315,9 @@ RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END I
     text
 }
 
-/// Removes plain `COMMIT` and `END` statements, which would commit the admin's membership in the user. The statements
-/// around them commit together at the end. Other forms of commit fail while the admin is a member.
+/// Removes plain `COMMIT` and `END` statements, which would commit the admin's temporary membership
+/// in the user's role. The statements around them commit together at the end. Other forms of commit
+/// fail while the admin is a member.
 fn without_commit(statements: &str) -> String {
     let (mut quotes, mut dollars) = (0, 0);
     let retained = statements.split(';').filter(|statement| {

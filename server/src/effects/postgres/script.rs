@@ -1,5 +1,5 @@
-//! Builds `DO` blocks from the PL/pgSQL files in `sql/`. A script reads its arguments from variables, so user names
-//! reach the server only as literals.
+//! Builds `DO` blocks from the PL/pgSQL files in `sql/`. A script reads its arguments from
+//! variables, so user names reach PostgreSQL only as literals.
 
 use postgres_protocol::escape::escape_literal;
 
@@ -7,7 +7,8 @@ use crate::limits::{DATABASE_LOCK_ATTEMPT_MS, DATABASE_STATEMENT_MS_MAX};
 
 /// The advisory lock that serializes Tenure's changes to roles. Every release must use the same key.
 const LOCK_KEY: i64 = 8_389_754_676_633_367_137;
-/// Matches the comment that marks a leased user of any connection and cluster.
+/// Matches the marker that Tenure stores in the role comment of a leased user, for any connection
+/// and cluster.
 const MARK_PATTERN: &str = "(^| )tenure:[0-9a-f]*:[0-9a-f]+:";
 
 /// The files that a script can name in an `-- include` line. Each one comes before the files that it includes.
@@ -22,8 +23,9 @@ const INCLUDES: [(&str, &str); 3] = [
 
 /// Returns a statement that runs `script` with the given variable declarations.
 ///
-/// The script resolves names in `pg_catalog` only. Otherwise a user who can create functions or operators on the
-/// admin's search path could have them run with the admin's privileges.
+/// The script resolves names in `pg_catalog` only. Otherwise a user who can create functions or
+/// operators on the search path of Tenure's admin user could have them run with the admin's
+/// privileges.
 pub(super) fn do_block(variables: &[String], script: &str) -> String {
     let mut script = script.to_owned();
     for (name, included) in INCLUDES {
@@ -72,7 +74,7 @@ pub(super) fn array(kind: &str, values: impl IntoIterator<Item = impl ToString>)
     format!("ARRAY[{literals}]::pg_catalog.{kind}[]")
 }
 
-/// Declares `mark_pattern`, which matches the comment of any leased user.
+/// Declares the SQL variable that matches the marker in any leased user's role comment.
 pub(super) fn mark_pattern() -> String {
     variable("mark_pattern", "text", MARK_PATTERN)
 }
@@ -86,7 +88,8 @@ pub(super) fn lock_limits(wait_ms_max: u64) -> String {
 /// Returns a statement that takes Tenure's advisory lock until the transaction ends. Concurrent changes to the same
 /// catalog row would fail each other, and a revocation must wait for a creation that is still in progress.
 pub(super) fn lock() -> String {
-    // Gives up before the statement timeout, so that the error can name the holder.
+    // Gives up before the statement timeout, so that the error can name the session that holds the
+    // lock.
     let wait_ms_max = DATABASE_STATEMENT_MS_MAX - 2 * DATABASE_LOCK_ATTEMPT_MS;
     let variables = [
         variable("lock_key", "int8", LOCK_KEY),

@@ -1,5 +1,5 @@
-//! A session with a PostgreSQL server. A session that is abandoned during a statement is closed, so that the server
-//! rolls back the unfinished transaction.
+//! A session with PostgreSQL. A session that is abandoned during a statement is closed, so that
+//! PostgreSQL rolls back the unfinished transaction.
 
 use std::{error::Error as _, time::Duration};
 
@@ -24,13 +24,14 @@ use crate::{
 /// Why a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SessionError {
-    /// The server rejected it and rolled it back.
+    /// PostgreSQL rejected the transaction and rolled it back.
     Rejected(String),
-    /// It was rolled back because a user of this name already exists.
+    /// The transaction was rolled back because a user of this name already exists.
     UserExists(String),
-    /// It was rolled back because it timed out.
+    /// The transaction was rolled back because it timed out.
     TimedOut(String),
-    /// The connection broke or the server did not respond in time. The transaction may have committed, or still may.
+    /// The connection broke or PostgreSQL did not respond in time. The transaction may have
+    /// committed, or still may.
     ConnectionLost(String),
 }
 
@@ -51,15 +52,16 @@ pub(super) struct Session {
     client: Client,
     task: JoinHandle<()>,
     is_busy: bool,
-    /// How many users it has tried to revoke.
+    /// The number of users that this session has tried to revoke.
     pub revoked: usize,
-    /// When it was last used.
+    /// When the session was last used.
     pub last_used: Instant,
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // The library would wait for the response.
+        // Abort the connection task, because `tokio_postgres` would otherwise keep the connection
+        // open until the pending statement responds.
         if self.is_busy {
             self.task.abort();
         }
@@ -141,14 +143,16 @@ impl Session {
         value.ok_or_else(|| SessionError::Rejected("the server returned no row".to_owned()))
     }
 
-    /// Returns whether the server accepts writes. A standby does not, nor does a primary that is being demoted.
+    /// Returns whether the database accepts writes. A standby does not, nor does a primary that is
+    /// being demoted.
     pub async fn is_writable(&mut self, deadline: Instant) -> Result<bool, SessionError> {
         let read_only = self.value("SHOW transaction_read_only", deadline).await?;
         Ok(read_only == "off")
     }
 
-    /// Returns the time, by the server's clock, after which the next transaction must not commit.
-    /// Fails if `is_in_time` no longer holds once the server has returned that time.
+    /// Returns the time, by PostgreSQL's clock, after which the next transaction must not commit.
+    /// Fails if `is_in_time`, which reports whether statements may still be sent, returns false
+    /// once PostgreSQL has returned that time.
     async fn commit_deadline(
         &mut self,
         is_in_time: &(dyn Fn() -> bool + Sync),
@@ -163,7 +167,7 @@ impl Session {
         }
     }
 
-    /// Creates a user and marks it, unless it is too late.
+    /// Creates a user and stores `marker` in its role comment, unless `is_in_time` returns false.
     pub async fn create(
         &mut self,
         (user, mark): (&Statements, &str),
@@ -175,7 +179,8 @@ impl Session {
             .await
     }
 
-    /// Waits for any change of users in progress. Then sets a password, if one is given and it is not too late.
+    /// Waits for any change to users that is in progress. Then sets a password, if statements are
+    /// given and `is_in_time` returns true.
     pub async fn rotate(
         &mut self,
         user: Option<&Statements>,
@@ -183,7 +188,8 @@ impl Session {
         deadline: Instant,
     ) -> Result<(), SessionError> {
         let waited = self.run(&script::lock(), deadline).await;
-        // The holder of the lock may be an earlier attempt, whose outcome is unknown.
+        // The advisory lock may be held by an earlier rotation attempt, so report the outcome as
+        // unknown.
         waited.map_err(|error| SessionError::ConnectionLost(error.into_message()))?;
         let Some(user) = user else {
             return Ok(());
@@ -193,7 +199,8 @@ impl Session {
             .await
     }
 
-    /// Returns a page of the users whose mark starts with `mark`, each with the key of its lease.
+    /// Returns a page of the users whose marker starts with `marker`, each with the key of its
+    /// lease.
     pub async fn list_marked_users(
         &mut self,
         mark: &str,
@@ -236,7 +243,7 @@ impl Session {
     }
 }
 
-/// Returns the server's message, or the chain of causes of a connection error.
+/// Returns PostgreSQL's error message, or the chain of causes of a connection error.
 pub(super) fn describe(error: &tokio_postgres::Error) -> String {
     if let Some(error) = error.as_db_error() {
         // These details name the missing privilege or the blocking objects. Other details can quote row values.
@@ -259,7 +266,7 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
         }
         source = cause.source();
     }
-    // The driver has no error code for this.
+    // `tokio_postgres` has no error code for this.
     if text.contains("server does not support TLS") {
         text.push_str("; enable TLS in PostgreSQL, or set sslmode=disable in connection_url");
     }

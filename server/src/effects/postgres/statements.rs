@@ -1,5 +1,6 @@
-//! The SQL that creates and changes users: the operator's statements with their placeholders filled in, and the checks
-//! around them. Each transaction holds Tenure's advisory lock.
+//! The SQL that creates and changes PostgreSQL users: the operator's statements with their
+//! placeholders filled in, and the checks around them. Each transaction holds the advisory lock
+//! that serializes Tenure's changes to roles.
 
 use std::time::{Duration, SystemTime};
 
@@ -24,7 +25,8 @@ pub(super) const USER_EXISTS_CODE: &str = "TN001";
 /// only after the user is created.
 const EXPIRATION_MARGIN_SECONDS: u64 = 15;
 
-/// Returns the settings of a new session. The server cancels slow work even if Tenure no longer waits for it.
+/// Returns the settings of a new session. They make PostgreSQL cancel slow statements even if
+/// Tenure no longer waits for them.
 pub(super) fn session() -> String {
     let timeout_ms = DATABASE_STATEMENT_MS_MAX;
     format!(
@@ -32,17 +34,20 @@ pub(super) fn session() -> String {
     )
 }
 
-/// Returns a query for the time, by the server's clock, until which a transaction that starts now may commit.
+/// Returns a query for the time, by PostgreSQL's clock, until which a transaction that starts now
+/// may commit.
 pub(super) fn deadline() -> String {
     let seconds = DATABASE_STATEMENT_MS_MAX / 1_000;
     format!("SELECT extract(epoch from clock_timestamp()) + {seconds}")
 }
 
-/// Marks the transaction, so that `check_in_time` can detect statements that end it.
+/// Sets a transaction-local flag. If the operator's statements end the transaction, the flag
+/// disappears, which `commit_guard_sql` detects.
 const OPEN: &str = "SET LOCAL tenure.transaction = 'open';\n";
 
-/// Returns a statement that fails if the transaction was ended or is too late. It runs last and under the lock, so a
-/// revocation that gets the lock after the deadline sees the final outcome.
+/// Returns a statement that fails if the operator's statements ended the transaction, or if
+/// `commit_by` has passed. It runs last and under the advisory lock, so a revocation that gets the
+/// lock after that deadline sees the transaction's final outcome.
 fn check_in_time(commit_by: &str) -> String {
     do_block(
         &[variable("commit_by", "float8", commit_by)],
@@ -52,8 +57,9 @@ IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'the t
     )
 }
 
-/// Returns the transaction that creates and marks a user. It fails unless the user gets exactly the given name,
-/// because revocation would not find it otherwise.
+/// Returns the transaction that creates a user and stores `marker` in its role comment. It fails
+/// unless the user gets exactly the given name, because revocation would not find the user
+/// otherwise.
 pub(super) fn create(statements: &Statements, mark: &str, commit_by: &str) -> Zeroizing<String> {
     let variables = [
         variable("username", "name", &statements.name),
@@ -63,7 +69,8 @@ pub(super) fn create(statements: &Statements, mark: &str, commit_by: &str) -> Ze
         "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION 'a user with this name already exists' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
     );
-    // An admin that creates users through a function may not be allowed to comment on them.
+    // A missing privilege is ignored, because an admin user that creates users through a function
+    // may not be allowed to comment on them.
     let after = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION 'the statements created no user with exactly the given name: put it in double quotes'; END IF;
 BEGIN EXECUTE format('COMMENT ON ROLE %I IS %L', username,
@@ -104,8 +111,8 @@ pub(super) fn mark(
     format!("tenure:{cluster}:{connection}:{}", hex::encode(lease))
 }
 
-/// Returns a query for a page of the users whose marker starts with `mark`, each with the rest of
-/// its marker.
+/// Returns a query for a page of the users whose marker starts with `marker_prefix`, each with the
+/// rest of its marker.
 pub(super) fn marked_users_query(mark: &str, after: &str) -> String {
     let (mark, after) = (escape_literal(mark), escape_literal(after));
     format!(
@@ -116,7 +123,7 @@ AND u.rolname > {after} ORDER BY u.rolname LIMIT {MARKED_USERS_PAGE}"
     )
 }
 
-/// Returns the transaction that sets a password, unless it is too late.
+/// Returns the transaction that sets a password. It fails if `commit_by` has passed.
 pub(super) fn set_password(statements: &Statements, commit_by: &str) -> Zeroizing<String> {
     let parts: [&str; 4] = [
         &lock_for_change(),
@@ -127,7 +134,7 @@ pub(super) fn set_password(statements: &Statements, commit_by: &str) -> Zeroizin
     Zeroizing::new(parts.concat())
 }
 
-/// Redacts the password from an error message. The server quotes input that it cannot parse, which
+/// Redacts the password from an error message. PostgreSQL quotes input that it cannot parse, which
 /// may include the password.
 pub(super) fn redact_password(problem: String, statements: Option<&Statements>) -> String {
     let password = statements.and_then(|statements| statements.password.as_ref());
@@ -155,8 +162,9 @@ pub(super) fn change(statements: &Statements) -> Zeroizing<String> {
     Zeroizing::new([lock_for_change().as_str(), &fill_placeholders(statements)].concat())
 }
 
-/// Takes the advisory lock for a change to an existing user. That user may have locked its own row, and must not keep
-/// the advisory lock from everyone else for long.
+/// Returns the SQL that takes the advisory lock for a change to an existing user, and sets a lock
+/// timeout. That user may have locked its own catalog row. Without the timeout, the change would
+/// wait for that row while it holds the advisory lock, and block all other changes.
 fn lock_for_change() -> String {
     format!(
         "{}SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};\n",
@@ -196,8 +204,9 @@ fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
         text.push_str("\n;\n");
     }
     if let Some(ttl) = statements.ttl.filter(|_| expires) {
-        // The server's clock is the one that counts. An admin that manages users through functions cannot correct
-        // the time, so its users keep the time by Tenure's clock.
+        // Set `VALID UNTIL` again by PostgreSQL's clock, which is the one that enforces it. An
+        // admin user that manages users through functions lacks the privilege for this, so its
+        // users keep the time computed from Tenure's clock.
         let variables = [
             variable("username", "name", &statements.name),
             variable("ttl", "interval", format!("{} seconds", seconds(ttl))),

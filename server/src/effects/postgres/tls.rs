@@ -22,7 +22,7 @@ use crate::{
     limits::DATABASE_CA_FILE_BYTES_MAX,
 };
 
-/// Returns the configuration for a server. `tls_ca` takes precedence over `sslrootcert`.
+/// Returns the TLS configuration for a database. `tls_ca` takes precedence over `sslrootcert`.
 pub(super) async fn client_config(
     server: &DatabaseServer,
     address: &Address,
@@ -83,8 +83,8 @@ async fn read_ca_file(path: &Path) -> Result<String, String> {
     })
 }
 
-/// Verifies a server against configured CA certificates as libpq does: `verify-ca` skips the host name, and a
-/// self-signed certificate can be its own CA.
+/// Verifies PostgreSQL's certificate against configured CA certificates as libpq does: `verify-ca`
+/// skips the host name, and a self-signed certificate can be its own CA.
 #[derive(Debug)]
 struct PrivateCaVerifier {
     standard: Arc<WebPkiServerVerifier>,
@@ -104,11 +104,13 @@ impl ServerCertVerifier for PrivateCaVerifier {
         let standard = &self.standard;
         let verified = standard.verify_server_cert(certificate, intermediates, name, ocsp, now);
         match &verified {
-            // The name is verified after the chain.
+            // webpki verifies the name after the chain, so a name error implies that the chain is
+            // valid.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.verifies_name => Ok(ServerCertVerified::assertion()),
-            // The validity period is verified before the CA flag.
+            // webpki verifies the validity period before the CA flag, so this error implies that
+            // the certificate is within its validity period.
             Err(Error::InvalidCertificate(CertificateError::Other(cause)))
                 if matches!(
                     cause.0.downcast_ref(),

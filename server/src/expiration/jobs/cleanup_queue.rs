@@ -1,4 +1,5 @@
-//! Deletes the tokens under revoked source paths, and the cubbyholes of removed tokens.
+//! Processes the cleanup queue. It deletes the tokens that were issued from a revoked path, such as
+//! an auth method's login path, and the cubbyholes of removed tokens.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +22,14 @@ struct QueuedTasks {
     path_cursors: BTreeMap<NameChain, PathCursor>,
     /// The task that was processed last.
     last: Option<CleanupTask>,
-    /// The revision at which the queue was last found empty. It is not scanned again until apply
-    /// reports a new task, or deferred tasks become eligible.
+    /// The revision at which the queue was last found empty. The queue is not scanned again until a
+    /// new task is committed, or failed tasks are released from the retry queue.
     empty_at: Option<u64>,
 }
 
 impl QueuedTasks {
-    /// Returns the next task that is not deferred, wrapping around at the end of the queue.
+    /// Returns the next task that is not waiting in the retry queue, wrapping around at the end of
+    /// the cleanup queue.
     fn next(&self, view: &View<'_>, shared: &Shared) -> Result<Option<CleanupTask>, Error> {
         let deferred = &shared.retry_queue;
         let is_deferred =

@@ -1,4 +1,5 @@
-//! Reads the due rows of the time index, for the two jobs that delete by expiry time.
+//! Reads the rows of the time index whose expiry time has passed, for the two jobs that delete by
+//! expiry time.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::{
 /// The due rows after a cursor.
 pub(super) struct DueRows {
     pub(super) all: Vec<Due>,
-    /// The rows that are not deferred.
+    /// The rows that are not waiting in the retry queue after a failure.
     pub(super) eligible: Vec<Due>,
 }
 
@@ -36,7 +37,7 @@ pub(super) fn read(
     Ok(DueRows { all, eligible })
 }
 
-/// Returns the first due row after `cursor`, unless it is deferred.
+/// Returns the first due row after `cursor`, unless it is waiting in the retry queue.
 pub(super) fn first(
     context: Context<'_>,
     shared: &Shared,

@@ -1,5 +1,6 @@
-//! Deletes expired idempotency records while expiration is held after a restore. At other times,
-//! the expiry job deletes them.
+//! Deletes expired idempotency records, which store the responses to requests with a request ID.
+//! This job runs only while expiration is suspended after a restore. At other times, the expiry job
+//! deletes these records.
 
 use tenure_core::{
     state::{Due, DueKind},

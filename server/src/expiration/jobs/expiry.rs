@@ -14,8 +14,8 @@ pub(in crate::expiration) const JOB: JobKind = JobKind::new::<Expiry>("Expiry", 
 
 #[derive(Default)]
 struct Expiry {
-    /// Set when the head of the time index is mostly external credentials, whose revocation waits
-    /// for an external system anyway.
+    /// Whether to take small steps and pause after each. Set when the next due rows are mostly
+    /// external credentials, whose revocation waits for an external system anyway.
     is_paced: bool,
 }
 

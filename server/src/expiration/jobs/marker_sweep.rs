@@ -1,4 +1,6 @@
-//! Deletes the orphan markers of revoked tokens whose children were kept.
+//! Cleans up after tokens that were revoked without their children, which stay valid as orphans. An
+//! orphan marker records each such revocation. This job deletes the revoked token's leases, and
+//! deletes the marker once the token has no leases or children left.
 
 use tenure_core::{
     barrier::TokenHash,
@@ -27,7 +29,7 @@ struct MarkerSweep {
 }
 
 impl MarkerSweep {
-    /// Returns the next marker that is not deferred.
+    /// Returns the next marker that is not waiting in the retry queue.
     fn next(&self, set: &Revocations, deferred: &RetryQueue) -> Option<TokenHash> {
         let mut last = self.last;
         let mut all = (0..set.markers_len()).map_while(|_| {
@@ -51,6 +53,7 @@ impl Job for MarkerSweep {
             };
             let plan = token::sweep_marker(context, &marker, rows)?;
             self.last = Some(marker);
+            // The response is whether there was anything to delete.
             if plan.response {
                 return Ok(Some(Step::new(plan.txn, |_| {})));
             }

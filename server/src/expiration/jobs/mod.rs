@@ -33,6 +33,6 @@ pub(super) const JOB_ORDER: &[JobKind] = &[
     quotas::JOB,
     // Rarely has work.
     old_path_tombstones::JOB,
-    // Runs only while the expiry job is held.
+    // Runs only while the expiry job is suspended after a restore.
     expired_responses::JOB,
 ];

@@ -1,4 +1,5 @@
-//! Queues the deletion of source path tombstones that are past their retention period.
+//! Queues the deletion of path tombstones that are past their retention period. A path tombstone
+//! revokes all tokens that were issued from a path, such as an auth method's login path.
 
 use tenure_core::{
     barrier::NameChain,

@@ -1,4 +1,4 @@
-//! Counts the records that predate a lease count quota.
+//! Counts the leases that already existed when a lease count quota was created.
 
 use tenure_core::{quota, state::LeaseQuotas, token::Context};
 
@@ -28,6 +28,7 @@ impl Job for Quotas {
             return Ok(None);
         }
         let plan = quota::count_existing(context.view, rows, &mut SystemRandom)?;
+        // The response is false if no quota still has records to count.
         if !plan.response {
             self.counted = revision;
             return Ok(None);

@@ -27,7 +27,7 @@ struct RevokedPrefixes {
 }
 
 impl RevokedPrefixes {
-    /// Returns the next revoked prefix that is not deferred.
+    /// Returns the next revoked prefix that is not waiting in the retry queue.
     fn next(&self, set: &Revocations, deferred: &RetryQueue) -> Option<NameChain> {
         let mut last = self.last.clone();
         let mut all = (0..set.prefixes_len()).map_while(|_| {

@@ -1,4 +1,5 @@
-//! Deletes revoked token trees.
+//! Deletes revoked token trees. Revocation writes only a tombstone for the tree's root; this job
+//! deletes the tokens and leases below it.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +28,8 @@ struct RevokedTokens {
 }
 
 impl RevokedTokens {
-    /// Returns each pending tombstone that is not deferred, with its cleanup cursor, starting after
-    /// the one that was processed last.
+    /// Returns the root of each revoked tree that is not waiting in the retry queue, with its
+    /// cleanup cursor, starting after the one that was processed last.
     fn trees<'a>(
         &'a self,
         set: &'a Revocations,

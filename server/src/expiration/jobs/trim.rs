@@ -1,4 +1,5 @@
-//! Range-deletes the processed head of the time index.
+//! Covers the already processed start of the time index with one range deletion, so that scans need
+//! not skip over each individually deleted row.
 
 use tenure_core::token::{self, Context};
 

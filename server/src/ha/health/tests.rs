@@ -108,7 +108,7 @@ async fn each_service_reports_its_own_status() {
         assert_eq!(
             check(&health, SERVICE_LIVE).await.unwrap(),
             Serving,
-            "sealed or not"
+            "the node must be live whether or not it is sealed"
         );
     }
     let unknown = check(&health, "tenure.v1.TokenService").await.unwrap_err();

@@ -96,8 +96,9 @@ fn treatment(endpoint: &str, field: &str, expected: &str) -> String {
     });
     let outcome = match mounted {
         Some((backend, pattern)) => send_to_backend(backend, method, pattern, field),
-        // A route that reads a field accepts null, whatever the field's type. One that does not
-        // read it reports it as unknown, or rejects the other value.
+        // To tell whether a route reads a field: a route that does accepts null, whatever the
+        // field's type. A route that does not either reports the field as unknown, or rejects
+        // `VALUE` as not supported.
         None if expected == "implemented" => match send_to_route(method, path, field, json!(VALUE))
         {
             Err(message) if !message.contains("not supported") => {
