@@ -7,8 +7,9 @@ use tenure_raft::txn::Op;
 
 /// Makes `survivor` the only member of its cluster.
 ///
-/// Acknowledged writes may be lost, as in a restore, so this leaves the same mark: watches from before
-/// it fail with COMPACTED, and database users whose leases were lost are dropped.
+/// Acknowledged writes may be lost, as in a snapshot restore, so this writes the same marker record
+/// as a restore does. Because of that record, watches that began before the recovery fail with
+/// COMPACTED, and database users whose leases were lost are dropped.
 ///
 /// # Errors
 /// The disk fails; recovery can be tried again.

@@ -147,7 +147,8 @@ async fn run_logged(
     let records = Arc::new(RecordChanges::default());
     let credentials = Arc::new(CredentialManager::default());
     let handle = Arc::clone(&credentials);
-    // The peer port starts before the pipeline that forwarded requests go to.
+    // The peer port starts before the pipeline exists, so the receiver of forwarded requests gets a
+    // slot that is filled later.
     let slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
     let receiver = ForwardReceiver(Arc::clone(&slot)).service();
     let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));

@@ -97,7 +97,7 @@ impl Keyring {
         }
     }
 
-    /// Returns a copy with a new barrier key, which encrypts writes after revision `since`.
+    /// Returns a copy with a new barrier key, which encrypts writes after `since_revision`.
     #[must_use]
     pub fn rotated(&self, now: UnixMillis, since: u64, random: &mut dyn Random) -> Self {
         let mut barrier = self.barrier.clone();

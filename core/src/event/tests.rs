@@ -1,4 +1,6 @@
-//! Tests of event retention by age and size.
+//! Tests of event retention by age and size. Events are deleted in segments, and a stored "mark"
+//! records each closed segment. The "floor" is the revision up to which events are no longer
+//! available.
 
 use super::*;
 use crate::{

@@ -1,5 +1,8 @@
 //! Enforces the age and size limits on stored events. Events are grouped into segments as they are
 //! written, and the oldest segments are deleted. The active node runs this in bounded steps.
+//!
+//! When a segment is closed, an `EventMark` row stores its size and closing time under its last
+//! revision. The `EventFloor` row stores the revision up to which events have been deleted.
 
 use std::collections::VecDeque;
 
@@ -32,7 +35,7 @@ pub struct EventTidy {
     marks: VecDeque<(u64, EventMark)>,
     /// The last revision that was counted.
     counted: u64,
-    /// Size of the open segment in bytes. `since` is when its first event was counted.
+    /// Size of the open segment in bytes. `open_segment_since` is when its first event was counted.
     bytes: u64,
     since: Option<UnixMillis>,
 }

@@ -103,8 +103,9 @@ impl WatchedTokens {
         Ok(watched)
     }
 
-    /// Starts to read a new state. On an unconfirmed one, a token that seems invalid or denied causes
-    /// an error instead of a notice, and the caller must retry on a confirmed state.
+    /// Starts to read a new state. A state that no quorum has confirmed may be stale. On such a
+    /// state, a token that seems invalid or denied causes an error instead of a notice, and the
+    /// caller must retry on a confirmed state.
     pub fn begin(&mut self, is_confirmed: bool) {
         self.checked.clear();
         self.is_unconfirmed = !is_confirmed;

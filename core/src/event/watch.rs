@@ -62,8 +62,8 @@ pub struct WatchFilter {
     token: Option<FilterToken>,
     /// Whether the watch covers other tokens' leases, which requires `sudo`.
     covers_other_tokens: bool,
-    /// If set, only leases whose payload these policies, plus the entity's, allow the caller to
-    /// read.
+    /// If set, the watch delivers only leases whose payload the caller may read under these token
+    /// policies and this entity's policies.
     readable_by: Option<(PolicySet, Option<EntityId>)>,
 }
 

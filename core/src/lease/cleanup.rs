@@ -1,5 +1,7 @@
-//! Deletes lease records after a prefix or token revocation, in bounded steps. Every lease has an
-//! expiry time, so expiration eventually removes any lease that cleanup misses.
+//! Deletes lease records after a prefix or token revocation, in bounded steps. A prefix revocation
+//! only writes a tombstone: a record that invalidates every lease created under the prefix up to
+//! the tombstone's revision. Every lease has an expiry time, so expiration eventually removes any
+//! lease that cleanup misses.
 
 use super::{LeaseError, credential};
 use crate::{
@@ -87,8 +89,8 @@ pub fn clean_up_prefix(
     Ok(Plan { txn, response })
 }
 
-/// Deletes up to `limit` of a token's leases that were granted at or before revision `until`.
-/// Returns the number deleted.
+/// Deletes up to `limit` of a token's leases that were granted at or before `max_revision`. Returns
+/// the number deleted.
 pub(crate) fn delete_token_leases(
     context: Context<'_>,
     txn: &mut Txn,
@@ -113,8 +115,8 @@ pub(crate) fn delete_token_leases(
     Ok(deleted)
 }
 
-/// Deletes the leases of batch tokens issued under `path` at or before revision `until`, visiting
-/// the next `limit` index rows after `after`. Returns the last row visited, if any, and whether
+/// Deletes the leases of batch tokens issued under `path` at or before `max_revision`, visiting the
+/// next `limit` index rows after `after`. Returns the last row visited, if any, and whether
 /// anything was deleted.
 pub(crate) fn delete_batch_token_leases(
     context: Context<'_>,
@@ -133,8 +135,8 @@ pub(crate) fn delete_batch_token_leases(
     let rows = view.peek::<BatchLeases>((start, end), limit)?;
     let last = rows.last().map(|row| row.key.clone());
     let mut found = false;
-    // A lease is newer than its token, so a lease newer than the tombstone belongs to an unaffected
-    // token.
+    // A batch token issued before the tombstone cannot be granted a lease after it. A lease newer
+    // than the tombstone therefore belongs to an unaffected token.
     for row in rows.iter().filter(|row| row.create_revision <= until) {
         match view.get::<Leases>(&row.key.1)? {
             Some(lease) => remove(view.barrier(), txn, &lease, termination),

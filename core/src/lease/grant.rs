@@ -48,8 +48,9 @@ pub(super) struct NewLease {
     pub(super) credential: Option<LeasedCredential>,
 }
 
-/// Grants a lease, which is valid only as long as the caller's token is. The TTL is not capped at
-/// the token's, because the token can be renewed. A batch token cannot, so it does cap the TTL.
+/// Grants a lease, which is valid only as long as the caller's token is. The lease's TTL is not
+/// capped at the token's, because the token can be renewed. A batch token cannot be renewed, so its
+/// expiry time does cap the lease's TTL.
 pub fn grant(
     permit: &Permit<'_, GrantLease>,
     request: GrantRequest,

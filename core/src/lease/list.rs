@@ -85,8 +85,9 @@ pub fn list(
     Ok(LeasePage { leases, next })
 }
 
-/// Like [`list`], for a caller that shows only one level below the prefix: skips the rest of a child
-/// prefix once a lease in it is found. The cost follows the number of children, not of leases.
+/// Like [`list`], for a caller that shows only one level below the prefix. Once a lease is found
+/// under a child prefix, the rest of that child is skipped. The cost is thus proportional to the
+/// number of children, not of leases.
 pub fn list_children(
     permit: &Permit<'_, ListLeases>,
     scope: LeaseListScope,
@@ -187,8 +188,8 @@ fn walk(
 ) -> Result<Option<NameChain>, LeaseError> {
     let prefix = key_prefix(permit, after)?;
     if permit.has_sudo() {
-        // Include token leases only if the prefix is a token source path. Otherwise a million of
-        // them could bury a few ordinary leases.
+        // Include the leases that represent tokens only if tokens are issued under the prefix.
+        // Otherwise a million of them could hide a few ordinary leases in the listing.
         let extra = match permit.action.prefix().is_some_and(issues_tokens) {
             true => ExtraEntries::Tokens,
             false => ExtraEntries::PendingRevocation,

@@ -30,7 +30,8 @@ pub fn revoke(
     let row = match resolve(permit, id) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             pending_revocation::find(permit, id)?.ok_or(error)?;
-            // Its row may still be there. It is removed now, which queues the credential.
+            // The terminated lease's row may not have been deleted yet. Deleting it now queues its
+            // credential for revocation.
             view.get::<Leases>(&view.barrier().name_chain(id.segments()))?
         }
         lease => Some(lease?.row),

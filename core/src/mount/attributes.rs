@@ -88,7 +88,8 @@ pub(super) fn storable_attributes(
     if cluster_version::is_at_least(view, ClusterVersion::V2) {
         return Ok(attributes);
     }
-    // These two are other spellings of the default, so they keep working during an upgrade.
+    // The `generic` alias and `hidden` visibility behave like the defaults. Storing them as the
+    // defaults keeps such requests working during an upgrade.
     attributes.generic_alias = false;
     if attributes.listing_visibility == HIDDEN {
         attributes.listing_visibility.clear();

@@ -213,8 +213,13 @@ fn root_status(status: GenerateRootStatus) -> Option<v1::GenerateRootStatus> {
     })
 }
 
-/// Implements a rekey or generate-root call. A token's policies or the listener authorize it, and
-/// the active node executes it.
+/// Implements a rekey or generate-root call. The call is authorized by the token's policies, or by
+/// a listener that allows it without a token. The active node executes it.
+///
+/// The arguments are the request and response types, the group of endpoints that a listener can
+/// allow, how the call counts against the key share rate limit, the action to authorize, and the
+/// body. The body receives the request, the node's rekey and generate-root attempts, and the
+/// requester.
 macro_rules! key_share_call {
     (
         $request:ident -> $response:ident, $unauthenticated:ident, $charge:expr,

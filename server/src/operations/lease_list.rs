@@ -56,8 +56,8 @@ impl Call for v1::ListLeasesRequest {
         })
     }
 
-    /// A full list shows one level. Leases in the same directory are adjacent, and one of them is
-    /// enough to represent it.
+    /// An unpaginated list returns only the direct children of the prefix. Leases in the same
+    /// directory are adjacent, and one of them is enough to represent the directory.
     fn reduce(&self, page: &mut Self::Answer) {
         if !self.irrevocable {
             (page.leases).dedup_by_key(|lease| direct_child(&self.prefix, &lease.lease_id));

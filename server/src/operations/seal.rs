@@ -88,8 +88,8 @@ impl UnauthenticatedCall for v1::UnsealRequest {
             instance.sealer.wait_for_cluster(source_address).await?;
         }
         // This call needs no token, so submissions and resets are rate-limited and only a few may
-        // wait at once. A call that changes nothing is not counted, and invalid shares cannot delay
-        // the holders of valid ones.
+        // wait at once. A call that changes nothing is not counted. Shares that this node
+        // recognizes as valid are limited separately, so that invalid shares cannot delay them.
         let is_holder = !reset && instance.sealer.knows_share(&share);
         if instance.sealer.accepts_shares(migrate) {
             instance.share_rate.spend(&remote, is_holder)?;

@@ -52,7 +52,7 @@ impl Call for v1::WatchRequest {
             )));
         }
         if has_duplicates(&self.tokens) {
-            // A duplicate costs as much as a distinct token.
+            // Watching a duplicate would cost as much as watching a distinct token.
             return Err(Error::invalid_argument(
                 "tokens: must not contain duplicates",
             ));
@@ -207,7 +207,8 @@ impl AuthorizedCall for Renewals<'_> {
 
 /// Returns whether an error concerns one lease, as opposed to the caller or the node.
 fn is_lease_error(error: &Error) -> bool {
-    // The other leases' credentials may be in a different external system.
+    // An unreachable external system fails only this lease, because the other leases' credentials
+    // may be in a different system.
     error.reason == reason::SYSTEM_UNREACHABLE
         || matches!(
             error.code,

@@ -27,8 +27,9 @@ use crate::{
 /// Removes from a page the names that policies hide.
 pub(super) type NameFilter<'a, C> = dyn Fn(&mut <C as Rpc>::Answer) -> Result<(), Error> + 'a;
 
-/// Plans all pages of a list call, and returns the requested window. Hidden names do not count
-/// against the limit, so a short result is always the last one.
+/// Plans all pages of a list call, and returns the requested window (the range of names selected by
+/// `after` and `limit`). Hidden names do not count against the limit, so a result shorter than the
+/// limit always ends the list.
 ///
 /// # Errors
 /// The error to return to the caller, including for too many rows or a passed deadline.
@@ -112,8 +113,9 @@ fn too_many_rows() -> Error {
     Error::new(Code::FailedPrecondition, "TOO_MANY_ROWS", message)
 }
 
-/// Reads one more page from the same state, outside the read set. No write depends on a list, and a
-/// read set of a million rows would be large.
+/// Reads one more page from the same state, without adding its rows to the read set (the rows that
+/// a commit checks for conflicts). No write depends on a list, and a read set of a million rows
+/// would be large.
 fn read_page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
     let view = scope.context.view.fork();
     let context = token::Context {

@@ -156,7 +156,7 @@ impl Context {
 /// When a request waits on this node for an active node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitForActive {
-    /// Until its time limit.
+    /// Always, until the request's time limit.
     Always,
     /// During an election, but not once this node has lost its quorum. The client will reconnect.
     DuringElection,

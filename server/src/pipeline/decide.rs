@@ -97,7 +97,9 @@ impl Pipeline {
             if is_audited {
                 context.audit.set_unauthenticated(Operation::Update);
             }
-            // Otherwise a wrapping token could keep creating new ones, without ever being spent.
+            // An unauthenticated read cannot be wrapped. Otherwise the holder of a wrapping token
+            // could use lookups to create any number of new wrapping tokens without spending the
+            // original.
             let is_wrapped_read = call.kind().access == Access::Read && context.wrap.is_some();
             let planned = match is_wrapped_read {
                 true => Err(wrapping_unsupported()),

@@ -125,7 +125,8 @@ struct IssueTask {
     late: Option<DeferredResponse>,
 }
 
-/// The completed response, if it had to be completed.
+/// The result of issuing a credential. It carries the response only if the response was deferred
+/// until the credential existed.
 type IssueOutcome = Result<Option<SavedResponse>, Error>;
 
 impl IssueTask {
@@ -133,7 +134,8 @@ impl IssueTask {
         let begin_ms_max = Drivers::create_begin_ms_max(&self.issue.create);
         let begin_deadline_ms = self.issue.started_at.get() + begin_ms_max;
         let node = &self.state.node;
-        // After this time, the next active node may treat the attempt as abandoned.
+        // The creation must begin by this deadline. After it, the next active node may treat the
+        // attempt as abandoned.
         let is_in_time = || node.is_active() && node.cluster_time_ms() <= begin_deadline_ms;
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
         let (drivers, marker) = (

@@ -72,9 +72,10 @@ pub async fn send(
     }
 }
 
-/// Resolves when a forwarded call should no longer wait for the leader of `leadership`. A leader
-/// that hangs may keep its connection open. One that hands over in order responds within the grace
-/// period.
+/// Resolves when a forwarded call should no longer wait for the leader of `leadership`: the term
+/// has changed or the quorum has been lost for a whole grace period. Waiting for the connection to
+/// close is not enough, because a hung leader may keep it open. A leader that transfers leadership
+/// gracefully responds within the grace period.
 async fn leader_gone(node: &Node, leadership: Leadership) {
     let grace = Duration::from_millis(FORWARD_GRACE_MS);
     let is_gone =

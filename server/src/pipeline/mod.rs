@@ -224,8 +224,9 @@ impl Pipeline {
         context: &Context,
         access: Access,
     ) -> Result<Execution, Error> {
-        // A commit confirms that a write's state was current. Any response without a commit,
-        // including an error, needs a quorum-confirmed state.
+        // A successful commit proves that a write was planned on the current state. Any response
+        // without a commit, including an error, must instead be computed on a state that a quorum
+        // has confirmed.
         let mut confirm = access != Access::Write;
         let mut calls = self.external_work.new_results();
         let mut backoff = Backoff::default();
@@ -265,8 +266,9 @@ impl Pipeline {
                         .await?;
                     continue;
                 }
-                // The original request will complete soon. It has already spent a use-limited
-                // token's use.
+                // An earlier request with the same request ID is still in progress and will
+                // complete soon. If the token is use-limited, that request has already spent the
+                // use.
                 Decision::Respond(Err(error)) if error.reason == DedupeError::Pending.reason() => {
                     sleep(PENDING_POLL_INTERVAL).await;
                     continue;

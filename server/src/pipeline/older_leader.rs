@@ -1,7 +1,8 @@
 //! Forwarding during a rolling upgrade, while the active node still runs an older release.
 //!
-//! That node cannot enforce a version gate that it has never heard of: it would drop the unknown
-//! fields and report success. The upgraded standby therefore applies the gate itself.
+//! Some request fields require a minimum cluster version. An active node on an older release cannot
+//! enforce that requirement: it would drop the unknown fields and report success. The upgraded
+//! standby therefore checks the cluster version itself before it forwards the call.
 
 use std::time::Duration;
 

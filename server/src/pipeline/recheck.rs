@@ -42,7 +42,8 @@ impl Pipeline {
     }
 
     /// Like [`Self::recheck`], but on this node's own state. That state may be stale, so a failure
-    /// is not final: `check` then runs again on a confirmed state. Its second argument tells which.
+    /// is not final: `check` then runs again on a quorum-confirmed state. The second argument of
+    /// `check` is true on that second run.
     ///
     /// # Errors
     /// As [`Self::recheck`]; UNAVAILABLE if a failure cannot be confirmed.
@@ -125,9 +126,9 @@ impl Pipeline {
             .is_some_and(|caller| caller.is_root())
     }
 
-    /// Identifies the caller from this node's local state. The result is used only for admission on
-    /// a full node. A token that has not been replicated here yet counts as unauthenticated until
-    /// its next request.
+    /// Identifies the caller from this node's local state. The result is used only to prioritize
+    /// clients when the node is at capacity. A token that has not been replicated here yet counts
+    /// as unauthenticated until its next request.
     fn identify_locally<T>(&self, request: &Request<T>) -> Option<CallerToken> {
         let context = Context::from_request(request, CallOptions::default()).ok()?;
         let token = context.token().ok()?;

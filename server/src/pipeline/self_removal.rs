@@ -36,7 +36,8 @@ pub(super) fn is_requested(node: &Node, kind: CallKind, body: &Bytes) -> bool {
     }
 }
 
-/// Forwards the call. If its response is lost, it succeeds once the leader reports the removal.
+/// Forwards the call. If the response is lost, the call still succeeds once this node learns from
+/// the leader that it has been removed.
 pub(super) async fn forward(
     node: &Node,
     kind: CallKind,

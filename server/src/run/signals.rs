@@ -15,7 +15,8 @@ pub(super) async fn until_stopped(
     node: &Node,
     reload: &mut Reloader,
 ) -> Result<(), RunError> {
-    // A sealed node is ready in this sense: it must be running before it can be unsealed.
+    // Report readiness to systemd even while sealed, because a node must be running before it can
+    // be unsealed.
     systemd::notify_ready();
     let result = loop {
         tokio::select! {

@@ -192,7 +192,8 @@ impl Sealer {
                 return Err(Error::internal("failed to bootstrap the cluster"));
             }
         }
-        // Let Raft lead and commit briefly. The server itself stays sealed throughout.
+        // Let Raft lead and commit briefly, by telling it that this node is unsealed. The server
+        // itself stays sealed throughout.
         self.node.set_unsealed(true).await;
         let created = self
             .commit_initial_state(&split, root, stored, root_token)

@@ -181,7 +181,8 @@ fn seal_mismatch(message: impl Into<String>) -> Error {
 /// Returns the peer addresses to try for a `retry_join` stanza.
 async fn target_addresses(target: &RetryJoin) -> Vec<String> {
     match &target.api_addr {
-        // Any other peer address was configured explicitly.
+        // The peer address was derived from the API address, as the next port, so other candidates
+        // may apply. Any other peer address was configured explicitly, and is used as it is.
         Some(api) if peer_address::next_port(api).as_ref() == Some(&target.peer_addr) => {
             peer_address::candidates(api).await
         }

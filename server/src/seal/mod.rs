@@ -82,7 +82,8 @@ pub struct Sealer {
     progress_view: Mutex<UnsealProgress>,
     /// The cluster that this node will join, once it has returned a challenge.
     join_target: Mutex<Option<JoinTarget>>,
-    /// Slots for shares that are submitted before that cluster is found.
+    /// Slots for unseal requests that arrive before this node has found the cluster to join, and
+    /// wait for it.
     early_shares: FairLimiter<ClientNetwork>,
     /// Limits concurrent unseal requests: index 1 for known shares, and index 0 for all others.
     unseal_permits: [Arc<Semaphore>; 2],
@@ -150,7 +151,7 @@ pub struct HaStatus {
     pub committed_index: u64,
     /// The last applied log index.
     pub applied_index: u64,
-    /// Whether the expiration manager is held after a restore.
+    /// Whether lease expiration is paused after a restore.
     pub expiration_held: bool,
     /// The quorum's state, as seen by this node.
     pub quorum: Quorum,

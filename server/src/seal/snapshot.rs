@@ -17,12 +17,12 @@ use crate::error::Error;
 const SHAMIR: &str = "shamir";
 
 impl Sealer {
-    /// Checks that the snapshot was taken under this cluster's seal type, or is this cluster's own
-    /// from before a migration between two providers.
+    /// Checks that the snapshot was taken with this cluster's seal type. A snapshot of this same
+    /// cluster from before a migration between two providers is accepted too.
     ///
     /// # Errors
-    /// FAILED_PRECONDITION if it is neither, or if this node is configured for another seal than
-    /// the cluster's.
+    /// FAILED_PRECONDITION if the snapshot is neither, or if this node is configured with a
+    /// different seal than the cluster uses.
     pub fn check_snapshot_seal_type(&self, snapshot: &dyn Store) -> Result<(), Error> {
         self.seal_match()?.require_same()?;
         let stored = read_plain::<StoredRootKeys>(snapshot, &())?;
@@ -70,7 +70,8 @@ impl Sealer {
                 Err(error) => error,
             },
         };
-        // A provider that fails for this cluster's own key is down; the snapshot may be fine.
+        // If the provider also fails to decrypt this cluster's own root key, it is down and the
+        // snapshot may be fine, so report that failure instead.
         if let Some((_, current)) = self.root_key()? {
             decrypt_stored_key(provider, &current).await?;
         }

@@ -19,8 +19,8 @@ use crate::{error::Error, state::StateView};
 
 /// How long a node tries to join a cluster that has no leader.
 pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(20);
-/// How long a submitted share waits for this node to find the cluster that it will join. The DNS of
-/// Kubernetes caches for 30 seconds that a new pod's name does not exist.
+/// How long a submitted share waits for this node to find the cluster that it will join. It exceeds
+/// the 30 seconds for which Kubernetes DNS caches a failed lookup of a new pod's name.
 const DISCOVERY_WAIT: Duration = Duration::from_secs(40);
 /// The polling interval during that wait.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);

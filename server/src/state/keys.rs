@@ -133,7 +133,8 @@ impl Unsealed {
         Self::new(&keys.root, &keys.keyring, seal_info)
     }
 
-    /// Returns the keys of a complete state, decrypted with the current ones.
+    /// Loads the keys of a complete state, such as an installed snapshot, by decrypting them with
+    /// the current keys.
     fn in_state(&self, state: &dyn Store) -> Result<Self, KeysError> {
         let keys = follow(state, &self.barrier)?;
         let seal_info = SealInfo::from_state(state).map_err(SealError::from)?;
@@ -148,7 +149,7 @@ pub struct Keys {
     current: ArcSwapOption<Unsealed>,
     /// The revision of the latest applied key change. The lock also serializes changes to the keys.
     changed: Mutex<u64>,
-    /// Notified when the node seals itself because it cannot follow a key change.
+    /// Notified when the node seals itself because its keys cannot decrypt a changed keyring.
     lost: Notify,
 }
 
@@ -169,7 +170,7 @@ impl Keys {
         let changed = self.changed();
         let is_current = revision >= *changed;
         if is_current {
-            // From here on, apply keeps them up to date.
+            // From here on, `applied` keeps the keys up to date as Raft entries are applied.
             self.current.store(Some(Arc::new(keys)));
         }
         is_current
@@ -181,8 +182,8 @@ impl Keys {
         self.current.store(None);
     }
 
-    /// Follows the key changes in an applied batch, before the new state becomes visible. Seals the
-    /// node if it cannot.
+    /// Updates the keys from the key changes in a batch of applied Raft entries, before the new
+    /// state becomes visible. Seals the node if its current keys cannot decrypt the new ones.
     pub fn applied(&self, changes: &[Change]) {
         let seal_keys = [
             key_of::<Keyrings>(&()),
@@ -233,14 +234,14 @@ impl Keys {
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the node seals itself because it cannot follow a key change.
+    /// Waits until the node seals itself because its keys cannot decrypt a changed keyring.
     pub async fn lost(&self) {
         self.lost.notified().await;
     }
 }
 
 /// A read-only store of the records that one batch wrote. The root key and the keyring always
-/// change together, so these records are enough to follow a change.
+/// change together, so these records are enough to load the new keys.
 struct WrittenRecords<'a>(&'a [Change]);
 
 impl WrittenRecords<'_> {

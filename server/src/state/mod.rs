@@ -1,6 +1,6 @@
-//! This node's access to the replicated state. It pins a view together with the matching
-//! revocations and cluster time, holds the keys, and receives notifications from apply. It knows
-//! nothing about individual API calls.
+//! This node's access to the replicated state. It pins a state, which means taking a snapshot
+//! together with the matching revocations and cluster time. It also holds the keys, and is notified
+//! as Raft entries are applied. It knows nothing about individual API calls.
 
 mod backoff;
 mod commit;
@@ -135,8 +135,9 @@ impl State {
         Ok(pinned)
     }
 
-    /// Pins a state. With `confirm`, it includes every acknowledged write. Without, it is whatever
-    /// this node has applied, which a commit has to confirm.
+    /// Pins a state. With `confirm`, the state includes every acknowledged write. Without it, the
+    /// state is whatever this node has applied and may be stale, so only a successful commit based
+    /// on it proves that it was current.
     ///
     /// # Errors
     /// There is no leader, the state is being replaced, or the deadline has passed.

@@ -1,5 +1,7 @@
-//! The apply observer. On every node, sealed or not, it maintains the set of pending tombstones and
-//! orphan markers, and notifies the keys, the rate limiter and the background tasks of changes.
+//! Observes Raft entries as they are applied. On every node, sealed or not, it maintains the set of
+//! pending revocations: the tombstones of revoked tokens and prefixes, and the markers of tokens
+//! whose children are being orphaned. It also notifies the keys, the rate limiter and the
+//! background tasks of changes.
 //!
 //! All of this happens before the applied index is published. A reader that sees an index therefore
 //! sees every revocation up to it, and has the keys for everything encrypted up to it.
@@ -15,7 +17,8 @@ use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, State};
 
 use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView};
 
-/// The current set of pending revocations. Readers get an immutable snapshot, which apply replaces.
+/// The current set of pending revocations. Readers get an immutable snapshot, which the observer
+/// replaces.
 #[derive(Default)]
 pub struct SharedRevocations(ArcSwap<Revocations>);
 
@@ -26,7 +29,7 @@ impl SharedRevocations {
     }
 }
 
-/// The components that apply notifies.
+/// The components to notify when Raft entries are applied.
 pub struct StateObserver {
     /// This node's keys.
     pub keys: Arc<Keys>,

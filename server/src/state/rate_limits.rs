@@ -106,8 +106,9 @@ impl RateLimited {
 }
 
 impl RateLimiter {
-    /// Notes whether a batch applied at `revision` changes the limits. This runs before a view
-    /// shows the change, so limits read from an older view are read again.
+    /// Records whether a batch applied at `revision` changes the limits. This runs before the
+    /// change is visible to readers, so limits that are compiled from an older revision are
+    /// compiled again.
     pub fn applied(&self, changes: &[Change], revision: u64) {
         let concerns = |key: &[u8]| key.starts_with(&[TAG, RateLimits::ID]);
         let changed = changes.iter().any(|change| match change {

@@ -1,5 +1,5 @@
-//! Remembers which tokens, leases and queued revocations apply has written, so that their counts
-//! can be kept up to date without scanning them.
+//! Remembers which tokens, leases and queued revocations the applied Raft entries have written, so
+//! that their counts can be kept up to date without scanning them.
 
 use std::{
     collections::{HashMap, VecDeque},

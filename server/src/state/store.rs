@@ -1,5 +1,6 @@
 //! Adapters between `core` and `raft`. They present a replicated view as a `core` store, and
-//! convert `core`'s uncommitted transactions to the form that the sequencer takes.
+//! convert `core`'s uncommitted transactions to the form that the leader's sequencer checks for
+//! conflicts and proposes.
 
 use bytes::Bytes;
 use tenure_core::{

@@ -1,9 +1,10 @@
-//! Notifies the expiration manager of what apply has written: new cleanup tasks, and the earliest
-//! expiry time since the manager last checked.
+//! Notifies the expiration manager of what applied Raft entries have written: new cleanup tasks,
+//! and the earliest expiry time since the manager last checked.
 //!
-//! A lease can be written before the manager's cursor, by a renewal that shortens it or a short
-//! lease that was committed seconds after it was planned. It must be neither skipped nor delayed.
-//! The state is a few integers, however many leases there are.
+//! The manager scans expiry times in order with a cursor. A lease can be written with an expiry
+//! time that the cursor has already passed: by a renewal that shortens it, or if a short lease is
+//! committed seconds after it was computed. Its expiry must be neither skipped nor delayed. The
+//! state here is a few integers, however many leases there are.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::SeqCst},
@@ -18,7 +19,7 @@ const NONE: u64 = u64::MAX;
 /// The value of `wake_before` when the manager is not sleeping.
 const AWAKE: u64 = 0;
 
-/// The channel between apply and the expiration manager.
+/// The channel between the Raft apply loop and the expiration manager.
 pub struct ExpirationWakeup {
     earliest: AtomicU64,
     /// The latest revision that wrote an expiry time.
@@ -73,14 +74,16 @@ impl ExpirationWakeup {
     }
 
     /// Takes the earliest expiry time written since the last call, and the revision from which it
-    /// is readable. Call this before pinning a state, and [`Self::confirm_pinned`] after.
+    /// is readable. Call this before pinning a state (taking a snapshot of it), and
+    /// [`Self::confirm_pinned`] after.
     pub fn take(&self) -> Option<(UnixMillis, u64)> {
         let earliest = self.earliest.swap(NONE, SeqCst);
         (earliest != NONE).then(|| (UnixMillis::new(earliest), self.revision.load(SeqCst)))
     }
 
-    /// Reports that a state at `revision` was pinned. If the taken notification is not yet visible
-    /// in it, it is put back, so that the next step reads that range again.
+    /// Reports that a state at `revision` was pinned. If the row that `pending` announces is not
+    /// yet visible in that state, the notification is put back, so that the manager's next step
+    /// reads that range again.
     pub fn confirm_pinned(&self, pending: Option<(UnixMillis, u64)>, revision: u64) {
         if let Some((earliest, written)) = pending
             && revision < written
@@ -126,8 +129,8 @@ mod tests {
         assert_eq!(wakeup.take(), None);
     }
 
-    /// Apply reports a row just before it becomes readable. A step that pins its state in between
-    /// misses the row, so the notification must be delivered again.
+    /// The apply loop reports a row just before it becomes readable. A manager step that pins its
+    /// state in between misses the row, so the notification must be delivered again.
     #[test]
     fn notification_is_repeated_until_its_row_is_readable() {
         let wakeup = ExpirationWakeup::default();

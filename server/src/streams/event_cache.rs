@@ -173,8 +173,8 @@ mod tests {
     }
 
     /// A restored state has a different history, even at revisions that the cache holds. A watch
-    /// must neither receive events from the old history nor skip the gap, so the floor has to
-    /// account for restores.
+    /// must neither receive events from the old history nor skip the gap, so revisions before a
+    /// restore must count as compacted.
     #[test]
     fn restore_invalidates_cached_events() {
         let mut random = TestRandom::new(1);

@@ -1,6 +1,6 @@
 //! The KeepAlive stream. Each message is a separate pipeline call, and they run in sequence.
-//! Between messages, the stream checks that its token is still valid. Renewals for tokens that a
-//! message names are made as those tokens.
+//! Between messages, the stream checks that its token is still valid. A message can also carry
+//! other tokens, whose renewals are each authorized with that token instead of the stream's.
 
 use std::{sync::Arc, time::Duration};
 
@@ -62,8 +62,8 @@ impl Streams {
                 result = run(&streams, &pipeline, context, request, &sender, &slot) => result,
             };
             drop(slot);
-            // A watch that closed earlier left the event cache in place, because this stream was
-            // open.
+            // A watch that closed while this stream was open did not clear the event cache, so the
+            // last stream to close must do it.
             streams.on_stream_closed();
             sender.finish(result);
         });
@@ -109,8 +109,9 @@ async fn run(
             let reply = pipeline.call(request, CallOptions::default()).await?;
             reply.into_inner().into_message()?
         } else {
-            // Such messages may make no call as the stream's token, and leave no idle time for the
-            // periodic check.
+            // Check the stream's token here. A message that carries other tokens may make no call
+            // with the stream's token, and a steady flow of messages prevents the periodic check
+            // from running.
             pipeline
                 .recheck_locally(&context, &(), |_, _| Ok(()))
                 .await?;

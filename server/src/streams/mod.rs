@@ -48,8 +48,8 @@ impl Streams {
         self.stop.cancel();
     }
 
-    /// Sets whether this node has been unable to serve for too long. Streams then close with
-    /// UNAVAILABLE, so that their clients fail over.
+    /// Sets whether this node is shedding load because it has been unable to serve for too long.
+    /// Streams then close with UNAVAILABLE, so that their clients fail over.
     pub fn set_shedding(&self, shedding: bool) {
         self.shedding.store(shedding, Ordering::Relaxed);
     }

@@ -52,7 +52,7 @@ pub(super) struct StreamLimiter {
     /// Keyed by the top token of the tree.
     by_tree: FairLimiter<TokenHash>,
     by_token: FairLimiter<TokenHash>,
-    /// Counts each token that a watch names.
+    /// Counts each token whose leases a watch asks to follow.
     named_tokens: FairLimiter<ClientNetwork>,
 }
 
@@ -150,7 +150,8 @@ impl StreamLimiter {
     }
 }
 
-/// Takes one slot, which can be evicted later if it has a `holder`.
+/// Takes one slot. If `evictable` is set, the slot can be evicted later, according to that
+/// activity.
 fn acquire<K: Clone + Eq + Hash>(
     limiter: &FairLimiter<K>,
     client: K,

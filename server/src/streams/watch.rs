@@ -111,7 +111,8 @@ impl Streams {
             Ok((WatchFilter::open(&permit)?, named, slot))
         };
         let opened = pipeline.recheck(&context, &parameters, open);
-        // A stream that closed meanwhile saw this slot taken, and left the event cache in place.
+        // If this fails, the event cache may need clearing: a stream that closed meanwhile saw this
+        // watch's slot in use, and so did not clear it.
         let (watched, named, slot) = opened.await.inspect_err(|_| self.on_stream_closed())?;
         let (sender, stream) = StreamSender::new(budget)?;
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
@@ -147,7 +148,8 @@ struct WatchTask<'a> {
     request: v1::WatchRequest,
     action: WatchLeases,
     watched: WatchFilter,
-    /// The named tokens whose leases are watched instead, if any.
+    /// The tokens listed in the request, if any. Their leases are watched instead of those that
+    /// `event_filter` selects.
     named: Option<WatchedTokens>,
     /// All events up to this revision have been delivered.
     delivered_to: u64,
@@ -271,8 +273,8 @@ impl WatchTask<'_> {
         Ok((!events.any(may_show)).then_some(to))
     }
 
-    /// Converts an event to its API form, with the lease's payload if the watch is for readable
-    /// leases.
+    /// Converts an event to its API form. Includes the lease's payload if the watch requested
+    /// payloads.
     fn to_proto(
         &self,
         scope: &Scope<'_>,
@@ -298,8 +300,8 @@ impl WatchTask<'_> {
             self.allow(scope)?;
             if let Some(named) = &mut named {
                 named.begin(is_confirmed);
-                // Each check covers a share of the tokens, so that all are rechecked within the
-                // interval.
+                // Each check covers a fraction of the tokens, so that all are rechecked within
+                // `WATCH_TOKENS_RECHECK_MS`.
                 let checks_per_round = WATCH_TOKENS_RECHECK_MS / STREAM_CHECK_MS;
                 let count = named.len().div_ceil(checks_per_round as usize);
                 named.recheck_next(scope.context, count)?;

@@ -30,7 +30,7 @@ pub struct StoreMetrics {
     /// What this node has proposed while active.
     pub proposed: ProposedMetrics,
     rows_read: Counter,
-    /// 1 while the expiration manager is held after a restore.
+    /// 1 while lease expiration is paused after a restore.
     pub expiration_held: Gauge,
     /// Voting members.
     pub voters: Gauge,

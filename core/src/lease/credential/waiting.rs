@@ -72,8 +72,8 @@ fn termination_is_committed(
     Ok(lease.is_none() || context.revocations.revokes_lease(key, created))
 }
 
-/// Returns the status of a revocation, or `None` if it is complete. The scan stops at the first
-/// page with pending credentials.
+/// Returns the status of the revocation that `end` identifies, or `None` if it is complete. The
+/// scan stops at the first page with pending credentials.
 ///
 /// # Errors
 /// Fails if the state cannot be read.

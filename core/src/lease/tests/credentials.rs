@@ -237,8 +237,8 @@ fn credential_stays_visible_while_revocation_fails() {
     assert_eq!(reason(cluster.lookup_lease(&root, &id)), "LEASE_NOT_FOUND");
 }
 
-/// Expiration and cleanup can lag, and expiration is held after a restore. The credential works all
-/// that time, so it must stay visible and revocable.
+/// Expiration and cleanup can lag, and expiration is paused after a restore. The credential works
+/// all that time, so it must stay visible and revocable.
 #[test]
 fn credential_is_visible_and_revocable_before_lease_cleanup() {
     for expires in [true, false] {
@@ -269,7 +269,8 @@ fn credential_is_visible_and_revocable_before_lease_cleanup() {
     }
 }
 
-/// An old snapshot contains many expired tokens whose credentials may still work.
+/// A restore pauses ("holds") expiration. An old snapshot contains many expired tokens whose
+/// credentials may still work, so they must be revocable during that pause.
 #[test]
 fn an_expired_token_can_be_revoked_while_expiration_is_held() {
     for by_accessor in [true, false] {

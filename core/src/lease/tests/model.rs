@@ -388,7 +388,8 @@ impl Model {
 proptest! {
     #![proptest_config(cases(100))]
 
-    /// I5, I7: a lease is valid for exactly as long as promised, and leaves no records behind.
+    /// A lease is valid exactly until it or its token expires or is revoked, and leaves no records
+    /// behind.
     #[test]
     fn leases_live_exactly_as_the_model_says(
         seed: u64,

@@ -146,7 +146,8 @@ fn trim_conflicts_with_a_concurrently_written_row() {
     assert!(!trim.is_empty());
     let (_, grant) = plan_grant(&mut cluster, &root, "a");
     assert!(conflict(&reads, grant));
-    // A trim never deletes an existing row or any row after it.
+    // A trim range-deletes an empty stretch of the time index. It never deletes an existing row or
+    // any row after it.
     cluster.grant_default(&root, "a");
     cluster.grant_default(&root, "b");
     let (_, trim) = plan_trim(&mut cluster);

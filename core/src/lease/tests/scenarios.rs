@@ -101,14 +101,14 @@ fn lease_is_revoked_when_its_token_expires_or_is_revoked() {
                 .revoke(root, TokenTarget::Id(owner.clone()))
                 .unwrap();
         }),
-        ("its parent revoked", |cluster, root, owner| {
+        ("parent revoked", |cluster, root, owner| {
             let parent = cluster
                 .lookup(root, TokenTarget::Id(owner.clone()))
                 .unwrap();
             assert!(!parent.orphan);
             cluster.revoke(root, TokenTarget::Caller).unwrap();
         }),
-        ("revoked alone", |cluster, root, owner| {
+        ("revoked without its children", |cluster, root, owner| {
             cluster
                 .revoke_orphan(root, TokenTarget::Id(owner.clone()))
                 .unwrap();

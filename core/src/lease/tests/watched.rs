@@ -1,4 +1,4 @@
-//! Tests of watches on behalf of named tokens.
+//! Tests of watches that follow the leases of a list of tokens, which the request names.
 
 use super::*;
 use crate::{

@@ -30,6 +30,9 @@ use crate::{
 pub(super) const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Attempts {
+    /// Generates the new key once a threshold of the current shares has been submitted. Activates
+    /// the key, unless the plan requires verification first. `caller` has a strong reference for as
+    /// long as the client is waiting for the response.
     pub(super) async fn complete_rekey(
         &self,
         kind: ShareKind,

@@ -212,14 +212,15 @@ mod tests {
     use super::*;
     use crate::{config::KeySource, effects::aws::tests::mock_server};
 
-    /// Catches storing the alias instead of the key's ARN.
+    /// The stored key ID must be the key's ARN, because the alias can later point to another key.
     #[tokio::test]
     async fn root_key_still_decrypts_after_alias_moves() {
         let first_key = |request: &str| match request.contains("trentservice.encrypt") {
             true => r#"{"KeyId":"arn:first","CiphertextBlob":"c2VhbGVk"}"#,
             false => r#"{"__type":"unexpected"}"#,
         };
-        // Only the key that encrypted it can decrypt it. The plaintext is 32 bytes of 7.
+        // Only the KMS key that encrypted the root key can decrypt it. The plaintext is 32 bytes of
+        // 7.
         let second_key = |request: &str| match request {
             request if request.contains("trentservice.encrypt") => {
                 r#"{"KeyId":"arn:second","CiphertextBlob":"bmV3"}"#

@@ -197,7 +197,8 @@ impl SealProvider for Transit {
         RootKey::from_slice(&bytes).ok_or_else(|| failed("the plaintext is not a root key"))
     }
 
-    /// Encrypts a probe, which needs no permission beyond those that unsealing needs.
+    /// Encrypts a dummy value to learn the latest key version. Unlike reading the key, this needs
+    /// no permission beyond those that unsealing needs.
     async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
         Ok(key_version(&self.encrypt(PROBE).await?)? > key_version(&stored.sealed)?)
     }

@@ -1,5 +1,6 @@
-//! Renews the tokens that a keep-alive message names. Each gets one call that renews the token and
-//! one that renews its leases. Both go through the pipeline as that token.
+//! Renews the "named" tokens: those that a keep-alive message carries in addition to the stream's
+//! own token. Each gets one call that renews the token and one that renews its leases. Both go
+//! through the pipeline authenticated as that token.
 //!
 //! **Invariant:** no token or lease can prevent the others from being renewed, or delay the
 //! response beyond its timeout.
@@ -32,7 +33,8 @@ struct Deadlines {
     leases: Instant,
 }
 
-/// Renews the stream token's `own` leases and the named tokens. Results are in request order.
+/// Renews the leases of the stream's own token, and the named tokens with their leases. Results are
+/// in request order.
 ///
 /// # Errors
 /// The message is invalid, the stream's token is invalid, or this node cannot serve it. A failure
