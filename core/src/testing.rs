@@ -57,8 +57,8 @@ pub(crate) fn cases(default_cases: u32) -> proptest::test_runner::Config {
     }
 }
 
-/// The effect of one committed operation, as apply reports it. The keys are enough to maintain
-/// in-memory indexes.
+/// The effect of one committed operation, as the Raft state machine reports it after applying the
+/// operation. The keys are enough to maintain in-memory indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A record was written.
@@ -84,7 +84,8 @@ impl MemoryStore {
         self.cluster_version = Some(version);
     }
 
-    /// Applies `ops` at the next revision. Like the real apply, it does not check for conflicts.
+    /// Applies `ops` at the next revision. Like the real state machine, it does not check for
+    /// conflicts.
     pub fn commit(&mut self, ops: Vec<Op>) -> Vec<Change> {
         self.revision += 1;
         let revision = self.revision;

@@ -35,7 +35,8 @@ fn periodic(mount: &MountRecord) -> Option<EndpointHandler> {
 /// if the mount no longer exists.
 ///
 /// # Errors
-/// Returns the backend's error, which must be ignored if `calls` has a pending external call.
+/// Returns the backend's error. If `calls` has a pending external call, the error only means that
+/// the handler stopped to wait: make the call and run this function again.
 pub fn run_periodic(
     context: Context<'_>,
     mount: MountId,

@@ -173,7 +173,8 @@ impl<'a> Target<'a> {
         self.action.clone()
     }
 
-    /// Returns the actions to check for a retried request; one must be allowed. The first attempt
+    /// Returns the actions of which one must be allowed when the exact one is not known: for a
+    /// write, both `create` and `update`. A retried request needs both, because its first attempt
     /// may have created the resource that now exists.
     pub fn repeated_actions(&self) -> Vec<UseSecrets> {
         let operations = match self.verb {
@@ -190,8 +191,8 @@ impl<'a> Target<'a> {
     /// Plans an authorized request. Pure except for randomness, and safe to call again.
     ///
     /// # Errors
-    /// Returns the error for the caller, which must be ignored if `calls` has a pending external
-    /// call.
+    /// Returns the error for the caller. If `calls` has a pending external call, the error only
+    /// means that the handler stopped to wait: make the call and run this function again.
     pub fn run(
         &self,
         permit: &Permit<'_, UseSecrets>,
@@ -324,7 +325,8 @@ impl RequestParameters for Target<'_> {
 }
 
 impl<'a> ResolvedEndpoint<'a> {
-    /// Follows a path, which is also given as text.
+    /// Finds the mount and endpoint that serve `path`. `text` is the same path as a string, from
+    /// which the captured segments borrow.
     fn resolve(
         context: Context<'_>,
         text: &'a str,
@@ -334,7 +336,8 @@ impl<'a> ResolvedEndpoint<'a> {
         let route = route(context, path)?;
         let mount_depth = path.segments().count().saturating_sub(route.subpath.len());
         let segments: Vec<_> = text.split('/').skip(mount_depth).collect();
-        // A newer node may have mounted it.
+        // The backend type may be unknown to this node if a node with a newer release created the
+        // mount.
         let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
         let (endpoint, captures) = backend.endpoint(verb, &segments)?;
         Ok(Self {

@@ -14,8 +14,8 @@ pub(super) struct Pattern {
 }
 
 impl Pattern {
-    /// Creates a pattern. `filled` holds the offsets at which template values were substituted; a
-    /// substituted `+` is not a wildcard.
+    /// Creates a pattern. `substituted_offsets` holds the offsets at which template values were
+    /// substituted; a substituted `+` is not a wildcard.
     pub fn new(text: String, glob: bool, filled: &[usize]) -> Self {
         let mut plus = Vec::new();
         let mut start = 0;
@@ -82,7 +82,7 @@ impl fmt::Display for Pattern {
 
 /// A placeholder segment for sample paths, which no rule is expected to contain.
 const ANY: &str = "\u{10ffff}";
-/// [`ANY`] with a leading slash.
+/// [`SAMPLE_SEGMENT`] with a leading slash.
 const ANY_BELOW: &str = "/\u{10ffff}";
 
 /// The part of a wildcard pattern after its head.
@@ -99,8 +99,8 @@ pub(super) enum Tail {
 
 impl Tail {
     /// Returns sample paths at or under `prefix` that represent everything the pattern matches
-    /// there, with [`ANY`] in place of wildcards. The result is empty if nothing matches. `prefix`
-    /// must end in a slash.
+    /// there, with [`SAMPLE_SEGMENT`] in place of wildcards. The result is empty if nothing
+    /// matches. `prefix` must end in a slash.
     pub fn samples_under(&self, head: &str, prefix: &str) -> Vec<String> {
         let expand_glob = |start: &str| {
             vec![

@@ -1,12 +1,14 @@
 //! Enforces lease count quotas.
 //!
 //! Creating a lease or token requires [admission](admit_lease) by every quota that covers its path.
-//! A transaction accumulates a `Tally` of what it creates and removes, and [`update_lease_counts`]
-//! converts that into counter updates once, at the end.
+//! A transaction accumulates a `Tally` of the records that it creates and removes, and
+//! [`update_lease_counts`] converts the tally into counter updates once, at the end.
 //!
-//! Creations and removals use separate counters, and a grant does not add the removal counter to
-//! its read set. That counter only grows, so a stale value can reject too early but never exceed
-//! the quota. Grants under one quota therefore conflict with each other, but not with removals.
+//! Creations and removals use separate counters. A transaction that grants a lease reads the
+//! removal counter without adding it to its read set (the keys that are checked for conflicts at
+//! commit). The removal counter only grows, so a stale value can cause an early rejection but can
+//! never let the quota be exceeded. Grants under one quota therefore conflict with each other, but
+//! not with removals.
 
 use bytes::Bytes;
 
@@ -192,11 +194,12 @@ fn count_removals(
     };
     let mut removals = 0;
     for (key, _, created) in covered {
-        // If another transaction removes the record first, that one counts it and this one
-        // conflicts.
+        // If another transaction removes the record first, that transaction counts the removal, and
+        // this one fails its conflict check.
         view.depend_on_key(key.clone());
-        // A record older than the quota was counted only if the initial scan has passed it.
-        // Otherwise the scan will no longer find it, so there is nothing to subtract.
+        // A record older than the quota is in the count only if the quota's initial scan of
+        // existing records has already passed it. Otherwise the scan will never see the removed
+        // record, so there is nothing to subtract.
         if *created > counter.create_revision || was_scanned(&counter.value, key) {
             removals += 1;
         }

@@ -18,8 +18,8 @@ use crate::{
     token::Plan,
 };
 
-/// Plans one step over at most `limit` records, for the first quota that is still counting. The
-/// response is false if no quota is.
+/// Plans one step of the scan, over at most `limit` records, for the first quota whose scan is
+/// unfinished. The response is false if all scans have finished.
 ///
 /// # Errors
 /// Storage cannot be read, or a record cannot be encrypted.
@@ -49,8 +49,8 @@ pub fn count_existing(
         };
         txn.update::<LeaseQuotaRemovals>(view.barrier(), &counter, random)?;
     } else {
-        // The quota is exact from this commit on. Grants in flight conflict with it and are planned
-        // again.
+        // The quota's count is exact from this commit on. Lease grants that are in flight conflict
+        // with this commit and are planned again.
         row.value.quotas[index].counting = false;
         store(view, &mut txn, &row, random)?;
     }
@@ -74,8 +74,8 @@ fn scan_leases(
         // outlive it.
         if row.create_revision <= counter.create_revision && row.value.credential.is_none() {
             counter.value.found += 1;
-            // Conflict with the lease's removal but not its renewal: this index row changes only on
-            // removal.
+            // Make this step conflict with the lease's removal but not with its renewal, by
+            // depending on an index row that changes only on removal.
             view.depend_on::<LeasesByToken>(&(row.value.token, row.key.clone()));
         }
     }
@@ -128,7 +128,8 @@ fn scan_tokens(
         });
         if covered && row.create_revision <= counter.create_revision {
             counter.value.found += 1;
-            // Conflict with the token's removal but not its renewal, as for leases.
+            // Make this step conflict with the token's removal but not with its renewal, by
+            // depending on the accessor row, which changes only on removal.
             if let Some(accessor) = &row.value.accessor {
                 view.depend_on::<Accessors>(&barrier.accessor_hash(accessor));
             }

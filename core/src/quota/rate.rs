@@ -69,7 +69,8 @@ impl RateRules {
     }
 }
 
-/// One client's usage of a rate limit. The default value is unused.
+/// One client's usage of a rate limit. The default value represents a client that has made no
+/// requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RateWindow {
     /// The number of requests in the current interval.

@@ -1,5 +1,5 @@
-//! Lets an unsealed node follow a key change. It uses the barrier keys that it already has to
-//! recover the new root key and keyring, without shares.
+//! Lets an unsealed node catch up with ("follow") a key rotation or rekey. The node uses the
+//! barrier keys that it already has to recover the new root key and keyring, without unseal shares.
 
 use super::SealError;
 use crate::{

@@ -25,8 +25,8 @@ pub enum NewSeal {
     Provider(RootKey, StoredRootKey),
 }
 
-/// Checks that every member can follow a migration. An older release would wrap the root key with
-/// its old provider again.
+/// Checks that every cluster member runs a release that supports seal migration. An older release
+/// would wrap the root key with its old provider again.
 ///
 /// # Errors
 /// The cluster version has not been raised.

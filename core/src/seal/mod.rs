@@ -1,6 +1,6 @@
 //! Key changes: rotating the barrier key, rekeying the root key, migrating the seal, and how an
-//! unsealed node follows them. These functions only plan transactions; the server commits them and
-//! tracks rekey attempts.
+//! unsealed node picks up the new keys. These functions only plan transactions; the server commits
+//! them and tracks rekey attempts.
 //!
 //! **Invariant:** a node that holds the barrier key of any recent term can recover the current root
 //! key, and with it the keyring. Nothing can be decrypted without such a key or the root key.

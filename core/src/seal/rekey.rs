@@ -169,7 +169,8 @@ pub fn rekey(
     Ok(txn)
 }
 
-/// Adds the writes that make `key` the root key, in a form that unsealed nodes can follow.
+/// Adds the writes that make `key` the root key. They include a copy under each recent barrier key,
+/// so that unsealed nodes can recover the new root key without shares.
 pub(super) fn replace_root_key(
     view: &View<'_>,
     txn: &mut Txn,

@@ -1,5 +1,5 @@
-//! Tests of rotations and rekeys in any order: nodes with older keys can follow, old data stays
-//! readable, and old shares are rejected.
+//! Tests of rotations and rekeys in any order: nodes with older keys can recover the new keys
+//! ("follow" the change), old data stays readable, and old shares are rejected.
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -1,5 +1,5 @@
-//! Table `leftover`: cleanup tasks for revoked paths and deleted tokens, whose remaining rows could
-//! not be found otherwise.
+//! The queue of cleanup tasks (stored under the table name `leftover`) for revoked paths and
+//! deleted tokens, whose remaining rows could not be found otherwise.
 //!
 //! - Key: the task kind, and the hashes of the path or token.
 //! - Value: none. The row's revision is that of the revocation; newer rows are not cleaned up.

@@ -43,8 +43,8 @@ pub struct CredentialRecord {
     pub failures: u32,
     /// The error and time of the last rejected attempt.
     pub last_failure: Option<(String, UnixMillis)>,
-    /// The queue position of the next attempt. `None` if it has not moved since its lease
-    /// terminated.
+    /// The stage and time under which the next revocation attempt is queued. `None` if the
+    /// credential has not been requeued since its lease expired or was revoked.
     pub queued: Option<(RevocationStage, UnixMillis)>,
 }
 

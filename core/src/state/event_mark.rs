@@ -1,5 +1,6 @@
-//! Table `event_mark`: the end, size and age of each segment of events. A newly active node learns
-//! from these what is stored, without reading the events.
+//! Table `event_mark`: one summary ("mark") per segment of consecutive events, with the segment's
+//! last revision, size and age. From these summaries, a newly active node learns how many bytes of
+//! events are stored and how old they are, without reading the events.
 //!
 //! - Key: the segment's last revision, big-endian.
 //! - Value (encrypted): [`EventMark`].

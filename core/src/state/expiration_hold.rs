@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::UnixMillis;
 
-/// The table that holds the expiration hold.
+/// The table whose single row, if present, pauses lease expiration.
 pub enum ExpirationHolds {}
 
 impl Table for ExpirationHolds {
@@ -21,7 +21,7 @@ impl Table for ExpirationHolds {
     const NAME: &'static str = "expiration_hold";
     const ENCRYPTED: bool = false;
     type Key = ();
-    /// When the hold started.
+    /// When expiration was paused.
     type Value = UnixMillis;
 
     fn write_key((): &(), _out: &mut Vec<u8>) {}

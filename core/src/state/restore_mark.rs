@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::table::Table;
 
-/// The table that holds the restore mark.
+/// The table whose single row was written at the revision of the last restore.
 pub enum RestoreMarks {}
 
 impl Table for RestoreMarks {

@@ -1,8 +1,8 @@
 //! Table `root_key`: the root key, encrypted by the barrier.
 //!
 //! - Key: fixed.
-//! - Value (encrypted): the root key, readable only by unsealed nodes. Standbys read it to follow a
-//!   `rekey`.
+//! - Value (encrypted): the root key, readable only by unsealed nodes. Standbys read it to learn
+//!   the new root key after a `rekey`.
 //! - Lifetime: from init. `rekey` replaces it.
 
 use prost::Message;

@@ -50,8 +50,8 @@ pub trait Store: Send + Sync {
     /// Returns the revision of this state.
     fn revision(&self) -> u64;
 
-    /// Returns the cluster version of this state. The default, for a store that holds only a few
-    /// rows, is the baseline, which enables nothing.
+    /// Returns the cluster version of this state. The default implementation, meant for stores that
+    /// hold only a few rows, returns version 1, which enables no version-gated features.
     fn cluster_version(&self) -> u32 {
         ClusterVersion::V1.get()
     }

@@ -43,8 +43,9 @@ const TOKEN: u8 = 1;
 const DEDUPE: u8 = 2;
 const LEASE: u8 = 3;
 
-/// A position in the index. All earlier rows have been processed, unless they were written later.
-/// The cursor's owner is notified of such writes and [rewinds](Self::rewind) it.
+/// A position in the index. All rows before the position have been processed, except rows that were
+/// inserted after the cursor passed their position. The cursor's owner is notified of such inserts
+/// and [rewinds](Self::rewind) the cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueCursor(Bytes);
 

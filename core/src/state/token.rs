@@ -156,7 +156,8 @@ impl Table for Tokens {
             path: plain.path,
             display_name: DisplayName::from_record(plain.display_name),
             meta: decode_meta(plain.meta)?,
-            // A record that says 0 is corrupt: it must become neither "none" nor "unlimited".
+            // A stored use count of 0 is corrupt. Reject it, so that it is not mistaken for "no use
+            // limit".
             uses_left: plain.uses_left.map(NonZeroU32::try_from).transpose().ok()?,
             created: UnixMillis::new(plain.created_ms),
             expiry: match plain.expiry?.end? {

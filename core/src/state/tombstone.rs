@@ -92,12 +92,13 @@ tombstone_table! {
     /// Table `token_path_tombstone`: revokes the tokens issued under a source path.
     ///
     /// - Key: the hashes of the path's segments.
-    /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
-    ///   the tokens created at or before it.
-    /// - Lifetime: until no revoked token remains, and at least the max TTL of a batch token, because
-    ///   those are not stored.
+    /// - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it
+    ///   revokes the tokens created at or before it.
+    /// - Lifetime: until no revoked token remains, and at least the max TTL of a batch token,
+    ///   because batch tokens are not stored and so cannot be deleted.
     ///
-    /// The row with the empty key is not a tombstone. It is rewritten with every tombstone, and each
-    /// node holds its revision in memory: no path tombstone can affect a newer token.
+    /// The row with the empty key is not a tombstone. It is rewritten with every tombstone, so its
+    /// revision is that of the latest path revocation. Each node holds that revision in memory, and
+    /// skips the tombstone lookups for tokens created after it.
     TokenPathTombstones { id: 51, name: "token_path_tombstone", key: NameChain, message: Tombstone }
 }

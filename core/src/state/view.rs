@@ -1,5 +1,6 @@
-//! Reads the state at one revision and records the read set, including absent keys. The resolver
-//! rejects a transaction if anything in its read set has changed since.
+//! Reads the state at one revision and records the read set, including absent keys. At commit, the
+//! conflict resolver rejects a transaction if anything in its read set has changed since that
+//! revision.
 
 use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 

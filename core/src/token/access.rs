@@ -13,12 +13,14 @@ pub struct RequiredAccess<'a> {
     pub path: Cow<'a, str>,
     /// Whether `sudo` on the path is also required.
     pub root_protected: bool,
-    /// A prefix. Any access under it also allows this action.
+    /// A path prefix. If set, the action is also allowed if the caller has any capability on any
+    /// path under this prefix.
     pub fallback_prefix: Option<&'a str>,
-    /// An alternative path. The same operation there also allows this action, without `sudo`,
-    /// unless `path` is explicitly denied.
+    /// An alternative path. If set, the action is also allowed, without `sudo`, if the caller may
+    /// perform the same operation on this path, unless `path` is explicitly denied.
     pub fallback_path: Option<&'a str>,
-    /// Whether any valid token is allowed. The result then depends on the token's permissions.
+    /// Whether any valid token is allowed. The action must then limit its response to the data that
+    /// the token may see.
     pub any_token: bool,
 }
 

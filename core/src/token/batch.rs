@@ -27,8 +27,8 @@ const FORMAT: u32 = 1;
 /// Maximum size of a batch token's plaintext.
 const PLAIN_BYTES_MAX: usize = BATCH_SEALED_BYTES_MAX - BATCH_OVERHEAD_BYTES;
 
-/// Encrypts a record into a batch token. `created` is the revision after the one it was planned on,
-/// so that only later revocations affect it.
+/// Encrypts a record into a batch token. `created_revision` is one more than the revision of the
+/// state that the token was planned on, so that only later revocations affect the token.
 pub(super) fn seal(
     context: Context<'_>,
     record: &TokenRecord,

@@ -1,4 +1,5 @@
-//! Deletes the records under a token tombstone in bounded steps.
+//! Deletes a revoked token tree in bounded steps. Revocation writes only a tombstone on the tree's
+//! root token, which makes the whole tree invalid; this module deletes the records afterwards.
 //!
 //! The deepest tokens are deleted first, so cleanup never leaves a record without its ancestors. A
 //! token's leases are deleted before the token. The tombstone is deleted only after a full pass
@@ -21,7 +22,8 @@ use crate::{
 /// the default cursor at any time.
 #[derive(Clone, Debug, Default)]
 pub struct TreeCursor {
-    /// The stack of tokens from the tombstone down, each with its last visited child.
+    /// The depth-first stack of tokens, from the tree's root down, each with its last visited
+    /// child.
     path: Vec<(TokenHash, Option<TokenHash>)>,
     /// Whether this pass has found a revoked record.
     found: bool,
@@ -36,8 +38,8 @@ pub enum TreeProgress {
     Done,
 }
 
-/// Plans one cleanup step for the tombstone on `top`, visiting at most `limit` records. After a
-/// conflict, repeat the step with the same cursor.
+/// Plans one cleanup step for the tombstone on `tree_root`, visiting at most `limit` records. If
+/// the transaction conflicts, repeat the step with the same cursor.
 pub fn clean_up(
     context: Context<'_>,
     top: &TokenHash,
@@ -85,7 +87,8 @@ fn step(
             response: TreeProgress::Done,
         });
     };
-    // Conflict with a newer tombstone on the same token, which this step must not delete.
+    // Add the tombstone to the read set, so that this step conflicts with a newer tombstone on the
+    // same token instead of deleting it.
     view.depend_on::<Tombstones>(top);
     if cursor.path.is_empty() {
         cursor = TreeCursor {
@@ -114,7 +117,8 @@ fn step(
                     let above = context
                         .revocations
                         .effective_ancestors(&row.value.ancestors, created);
-                    // A new token may have reused this custom ID since it was pushed.
+                    // Check the revocation again: a new token may have reused this custom ID since
+                    // the token was pushed onto the stack.
                     if context.revocations.revokes_token(&node, above, created) {
                         remove(view, &mut txn, &node, &row.value, created)?;
                     }
@@ -124,7 +128,7 @@ fn step(
             continue;
         };
         *after = Some(child);
-        // Charge each record once, on the way down.
+        // Count each record against the budget once, when it is first visited.
         *budget -= 1;
         match view.get::<Tokens>(&child)? {
             None => txn.delete::<TokenChildren>(&(node, child)),
@@ -176,8 +180,9 @@ fn step(
     })
 }
 
-/// Deletes up to `limit` leases of a token that was revoked without its children. Once it has no
-/// leases or children, deletes its orphan marker. Responds with whether there was anything to do.
+/// Deletes up to `limit` leases of a token that was revoked with `revoke-orphan`, which leaves its
+/// children valid. Once the token has no leases or children, deletes its orphan marker (the row
+/// that records that revocation). The response is whether there was anything to do.
 pub fn sweep_marker(
     context: Context<'_>,
     hash: &TokenHash,

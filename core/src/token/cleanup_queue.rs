@@ -32,8 +32,9 @@ pub(super) fn queue_cubbyhole_cleanup(
     token: &TokenHash,
 ) -> Result<(), TokenError> {
     if view.peek_revision::<Cubbyholes>(token)?.is_none() {
-        // A concurrent first write causes a conflict. Later writes do not, so a token cannot delay
-        // its revocation by writing.
+        // The token has no cubbyhole. Add the absent row to the read set, so that a concurrent
+        // first write causes a conflict. An existing row is deliberately left out of the read set,
+        // so that a token cannot delay its revocation by writing repeatedly.
         view.depend_on::<Cubbyholes>(token);
         return Ok(());
     }

@@ -164,8 +164,8 @@ pub struct CallerToken {
     pub(super) entry: Arc<TokenEntry>,
     /// The view and time of that check.
     pub(super) validated_at: ValidatedAt,
-    /// Whether this request has spent a use. The entry already reflects that, although it is not
-    /// committed yet.
+    /// Whether this request has consumed one of the token's limited uses. `entry` already has the
+    /// reduced count, although the change is not committed yet.
     pub(super) use_counted: bool,
     /// Whether this request is the token's last use, which revokes it.
     pub(super) last_use: bool,
@@ -196,8 +196,9 @@ impl CallerToken {
         })
     }
 
-    /// Returns whether the entry is up to date for this context. A caller that has spent a use was
-    /// validated in its request's view, and already reflects that use.
+    /// Returns whether `entry` is up to date for this context. That is always so for a caller that
+    /// has consumed a use: it was validated in its request's view, and `entry` has the reduced
+    /// count.
     pub(super) fn is_current_in(&self, context: Context<'_>) -> bool {
         self.use_counted || self.validated_at == ValidatedAt::from_context(context)
     }

@@ -1,5 +1,6 @@
-//! Deletes expired records for the expiration manager. Expiry is already enforced on every use, so
-//! this is only garbage collection. A stale index row never expires a renewed record.
+//! Deletes expired records for the expiration manager, which finds them through the time index
+//! (rows ordered by expiry time). Expiry is already enforced on every use, so this is only garbage
+//! collection. A stale index row never expires a renewed record.
 
 use super::{Context, Plan, TokenError, revoke::expire_tree};
 use crate::{
@@ -48,9 +49,10 @@ pub fn next_due(view: &View<'_>, cursor: &DueCursor) -> Result<Option<UnixMillis
     Ok(rows.first().map(|row| row.key.at))
 }
 
-/// Covers the individually deleted rows at the head of the index with one range deletion, so that a
-/// scan from the start skips them quickly. The range runs from `from` to the first remaining row,
-/// or at most to the time `end`. A concurrent write into it causes a conflict.
+/// Plans one range deletion over the start of the index, where rows have already been deleted one
+/// by one, so that later scans skip their RocksDB tombstones quickly. The range runs from `from` to
+/// the first remaining row, or at most to the time `end`. A concurrent write into the range causes
+/// a conflict.
 pub fn trim(view: &View<'_>, from: &DueCursor, end: UnixMillis) -> Result<Txn, ReadError> {
     let (start, end) = TimeIndex::range_before(from, end);
     let first = view.scan::<TimeIndex>((start.clone(), end.clone()), 1)?;

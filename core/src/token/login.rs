@@ -73,8 +73,9 @@ impl Default for TokenParams {
     }
 }
 
-/// Returns the path under which a login's token is recorded. If the path ends in the caller's name,
-/// it gets the auth method's spelling, so that revoking that prefix reaches all of the user's tokens.
+/// Returns the path under which a login's token is recorded. If the path ends in the username, that
+/// segment is replaced by `alias`, the auth method's canonical spelling. Revoking that one prefix
+/// then reaches all of the user's tokens, whatever letter case they logged in with.
 fn source_path(path: &str, alias: &str) -> String {
     match path.rsplit_once("/login/") {
         Some((mount, name)) if name.to_lowercase() == alias.to_lowercase() => {

@@ -1,11 +1,11 @@
-//! Token operations, as pure functions called rules. Each takes a [`Context`] (state, revocations
-//! and time) and a [`Permit`] (proof of authorization), and returns a [`Plan`] (an uncommitted
-//! transaction and its response). Nothing here commits, blocks or holds state.
+//! Token operations, as pure functions. Each takes a [`Context`] (state, revocations and time) and
+//! a [`Permit`] (proof of authorization), and returns a [`Plan`] (an uncommitted transaction and
+//! its response). Nothing here commits, blocks or holds state.
 //!
-//! A service token is valid if its record exists, it has not expired, no tombstone revokes it or an
-//! ancestor, all its ancestors are valid, and its source path has not been revoked since it was
-//! issued. A batch token carries its own record, and is valid until it expires or its parent
-//! terminates. [`identify`] checks this on every use.
+//! A service token is valid if its record exists, it has not expired, no tombstone (revocation
+//! record) covers it or an ancestor, all its ancestors are valid, and the request path that issued
+//! it has not been revoked since. A batch token carries its own record, and is valid until it
+//! expires or its parent expires or is revoked. [`identify`] checks this on every use.
 
 mod access;
 mod action;

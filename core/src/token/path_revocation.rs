@@ -1,13 +1,14 @@
-//! Revocation by source path. One commit revokes all tokens issued under a path, and their
-//! descendants. Tokens issued there later are valid.
+//! Revocation by source path, which is the request path that issued a token. One commit writes a
+//! tombstone that revokes all tokens issued under a path, and their descendants. Tokens issued
+//! there later are valid.
 //!
 //! Cleanup deletes the records in bounded steps, including the leases of batch tokens. The
 //! tombstone is retained for longer than a batch token's max TTL, because batch tokens are not
 //! stored and would otherwise become valid again.
 //!
-//! The number of path tombstones is unlimited, so they are not held in memory. Validation reads
-//! those on a token's path and its parents, and only if the token is no newer than the latest path
-//! revocation.
+//! The number of path tombstones is unlimited, so they are not held in memory. Token validation
+//! reads the tombstones for each prefix of the token's source path, but only if the token is no
+//! newer than the latest path revocation.
 
 use super::{
     Context, Plan, TokenEntry, TokenError,
@@ -71,7 +72,8 @@ pub fn queue_old_path_tombstones(
 ) -> Result<Plan<Option<NameChain>>, TokenError> {
     let (view, mut txn) = (context.view, Txn::default());
     let (_, end) = range_of::<TokenPathTombstones>(&[]);
-    // Skip the row with the empty key, which is never deleted.
+    // Skip the row with the empty key. It only records the revision of the latest path revocation,
+    // and is never deleted.
     let after = after.cloned().unwrap_or_default();
     let start = successor(&key_of::<TokenPathTombstones>(&after));
     let rows = view.peek::<TokenPathTombstones>((start, end), limit)?;

@@ -1,9 +1,13 @@
-//! The in-memory set of pending token tombstones, prefix tombstones and orphan markers, and the
-//! revision of the latest source path revocation.
+//! The in-memory index of revocations whose records have not been cleaned up yet:
 //!
-//! It is maintained only from applied keys and revisions, so it needs no barrier key. It must be at
-//! least as new as any view that it is used with: a newer set only rejects more, but an older one
-//! would accept revoked tokens.
+//! - token tombstones, each of which revokes a token and its descendants;
+//! - prefix tombstones, each of which revokes the leases under a prefix;
+//! - orphan markers, each of which records a token that was revoked while its children stay valid;
+//! - the revision of the latest revocation of tokens by source path.
+//!
+//! The index is maintained only from applied keys and revisions, so it needs no barrier key. It
+//! must be at least as new as any state view that it is used with: a newer index only rejects more,
+//! but an older one would accept revoked tokens.
 //!
 //! Clones share structure, so an update costs about the same with a million entries as with ten.
 

@@ -69,8 +69,9 @@ pub fn revoke(
     })
 }
 
-/// Terminates an expired token while expiration is held after a restore, because nothing else would
-/// revoke the credentials in its tree. Returns `false` if there is no hold or no such token.
+/// Revokes an already expired token while the expiration manager is paused after a snapshot
+/// restore, because nothing else would revoke the credentials in the token's tree. Returns `false`
+/// if expiration is not paused or the token does not exist.
 fn revoke_while_held(
     context: Context<'_>,
     txn: &mut Txn,
@@ -162,9 +163,10 @@ pub fn revoke_orphan(
 /// Returns a warning if no root token remains after revoking this token, and its tree if
 /// `with_tree` is set. The search is bounded.
 ///
-/// If another root token is found, it enters the read set, so that one of two concurrent
-/// revocations of the last two gets the warning. A warning adds nothing to the read set, so the
-/// revocation does not conflict with the cleanup of terminated root tokens.
+/// If another root token is found, that token is added to the read set. If the last two root tokens
+/// are revoked concurrently, one revocation therefore conflicts, is planned again and gets the
+/// warning. If none is found, nothing is added to the read set, so the revocation does not conflict
+/// with the cleanup of expired or revoked root tokens.
 fn last_root_warning(
     context: Context<'_>,
     revoked: &TokenEntry,

@@ -139,7 +139,7 @@ mod tests {
         )
     }
 
-    /// Covers the `role policies` row of the semantics table.
+    /// Covers "token roles" in `docs/semantics.md`.
     #[test]
     fn role_lists_determine_token_policies() {
         for (lists, requested, expected) in [

@@ -13,9 +13,9 @@ use crate::{
     state::{EventKind, Tokens, Txn},
 };
 
-/// Spends one use. Plan the request with the returned caller on the same view, and append its
-/// writes to this transaction, so that exactly the requests that spent a use are served. If the
-/// request is rejected, commit this transaction alone.
+/// Consumes one of the token's uses. Plan the request with the returned caller on the same view,
+/// and append the request's writes to the returned transaction, so that a request is served if and
+/// only if its use is committed. If the request is rejected, commit the returned transaction alone.
 pub fn spend_use(
     context: Context<'_>,
     caller: &CallerToken,

@@ -38,7 +38,7 @@ const SERVICE_POLICY: &str = r#"
     path "sys/leases/*" { capabilities = ["update", "list"] }
 "#;
 
-/// A minimal cluster: a store, a clock, and the in-memory state that apply maintains.
+/// A minimal cluster: a store, a clock, and the in-memory indexes that are updated on each commit.
 pub(crate) struct TestCluster {
     pub(crate) store: MemoryStore,
     pub(crate) barrier: Barrier,

@@ -14,8 +14,8 @@ use crate::{
     },
 };
 
-/// A position in a tree listing: the path from the top token to the last one visited. The listing
-/// can continue from it even if that token has been deleted.
+/// A position in a tree listing: the chain of tokens from the tree's root to the last one visited.
+/// The listing can continue from this position even if that last token has been deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TreePosition(Vec<TokenHash>);
 
@@ -33,8 +33,8 @@ impl TreePosition {
         self.0.iter().flat_map(|hash| *hash.as_bytes()).collect()
     }
 
-    /// Returns the next position in depth-first order. If `skip` is set, the current token's
-    /// descendants are skipped.
+    /// Returns the next position in depth-first order. If `skip_descendants` is set, the current
+    /// token's descendants are skipped.
     fn next(mut self, view: &View<'_>, skip: bool) -> Result<Option<Self>, ReadError> {
         if !skip
             && let Some(last) = self.0.last()
@@ -79,7 +79,7 @@ pub struct TokenTreePage {
     pub next: Option<TreePosition>,
 }
 
-/// Returns a page of the tree under the token with accessor `top`, including that token.
+/// Returns a page of the tree under the token with accessor `tree_root`, including that token.
 ///
 /// # Errors
 /// Fails if there is no such token, or `after` belongs to another tree.

@@ -1,5 +1,5 @@
-//! TTL arithmetic. Only a root token requested without a TTL never expires. Everything else does,
-//! and no renewal exceeds the max TTL.
+//! TTL arithmetic. Only a root token requested without a TTL never expires. Every other token and
+//! every lease expires, and no renewal exceeds the max TTL.
 
 use super::TokenPrecondition;
 use crate::{
@@ -141,8 +141,8 @@ pub(super) fn renewal(
     Ok((Expiry::At(end), warnings))
 }
 
-/// Returns the time `requested` from now, capped at `max` after `created`. Returns `None` if that
-/// cap has already passed.
+/// Returns the new expiry time, `now + requested`, capped at `created + max`. Returns `None` if
+/// that cap has already passed.
 pub(crate) fn extend(
     requested: Ttl,
     max: Ttl,
@@ -389,7 +389,8 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(100_000))]
 
-        /// G7: only root tokens can be non-expiring, and no renewal exceeds the max TTL.
+        /// Guarantee G7 in `GUARANTEES.md`: only root tokens can be non-expiring, and no renewal
+        /// exceeds the max TTL.
         #[test]
         fn nothing_but_root_is_immortal(
             (ttl, explicit_max, period) in (any_request(), any_request(), any_request()),

@@ -1,5 +1,5 @@
-//! Overrides of the system's default and max TTLs for tokens. They are read on each creation and
-//! renewal, so a change applies from the next one.
+//! Overrides of the system's default and max TTLs for tokens. They are read on each token creation
+//! and renewal, so a change applies to the next creation or renewal.
 
 use super::{Action, Context, Permit, Plan, RequiredAccess, TokenError, TtlConfig};
 use crate::{

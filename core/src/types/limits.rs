@@ -38,8 +38,8 @@ pub const TOKEN_ROLES_MAX: u64 = 10_000;
 pub const POLICIES_STORED_MAX: u64 = 10_000;
 /// Maximum length of a token role's name, and of its path suffix.
 pub const ROLE_NAME_BYTES_MAX: usize = 128;
-/// Maximum TTL of a batch token. A path tombstone is kept this long, because batch tokens are not
-/// stored and cannot be deleted.
+/// Maximum TTL of a batch token. The record that revokes tokens by source path (a path tombstone)
+/// is kept this long, because batch tokens are not stored and cannot be deleted.
 pub const BATCH_TTL_SECONDS_MAX: u64 = TTL_SYSTEM_SECONDS_DEFAULT;
 /// Extra time for which a path tombstone outlasts the maximum batch token TTL, because nodes do not
 /// evaluate the two expiry times at the same instant.
@@ -105,8 +105,9 @@ pub const CREDENTIAL_REVOKE_FAILURES_MAX: u32 = 6;
 pub const CREDENTIAL_PROBLEM_BYTES_MAX: usize = 512;
 /// Maximum number of paths in one capabilities request.
 pub const CAPABILITY_PATHS_MAX: usize = 256;
-/// Maximum number of rules checked for shadowing when testing access under a prefix. Each check may
-/// scan all rules, so further rules are assumed to grant access.
+/// When testing whether a token has any access under a prefix, the maximum number of granting rules
+/// that are checked for being overridden by a more specific rule. Each check may scan all rules, so
+/// further rules are assumed to grant access.
 pub const ACL_SHADOW_CHECKS_MAX: usize = 32;
 /// Maximum number of entries in the ACL cache, counting policy sets and per-entity ACLs.
 pub const ACL_CACHE_ENTRIES_MAX: usize = 8_192;
@@ -121,10 +122,10 @@ pub const LEASES_REVOKED_AT_ONCE_MAX: usize = 256;
 pub const LEASES_RENEWED_AT_ONCE_MAX: usize = 256;
 /// Maximum number of tokens that one keep-alive message acts for.
 pub const KEEP_ALIVE_TOKENS_MAX: usize = 256;
-/// Maximum number of tokens that one watch names.
+/// Maximum number of tokens that one watch request can list.
 pub const WATCH_TOKENS_MAX: usize = 1_000;
-/// Size of leases, including payloads, after which a keep-alive message renews no more. The
-/// renewals and their events must fit in one transaction.
+/// Total size of the leases, including payloads, that one keep-alive message renews before it
+/// stops. The renewals and their events must fit in one transaction.
 pub const LEASES_RENEWED_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of leases that one request scans to count them.
 pub const COUNT_ROWS_MAX: usize = 1_000;
@@ -191,7 +192,7 @@ pub const EVENT_AGE_MS_MAX: u64 = 3_600_000;
 pub const EVENT_SEGMENT_BYTES: u64 = 4 << 20;
 /// A new segment of events also starts after this much time.
 pub const EVENT_SEGMENT_MS: u64 = 60_000;
-/// Maximum number of event rows measured in one pass over the end of the table.
+/// Maximum number of new event rows whose sizes are added up in one retention pass.
 pub const EVENT_ROWS_COUNTED_MAX: usize = 4_096;
 /// Maximum number of event rows read at once.
 pub const EVENT_ROWS_READ_MAX: usize = 256;

@@ -87,7 +87,8 @@ fn rewrap_preserves_the_response_and_its_ttl() {
     );
 }
 
-/// The intended recipient can therefore detect that the token was intercepted.
+/// Using a wrapping token for anything but unwrapping consumes it, so the intended recipient can
+/// detect that the token was intercepted.
 #[test]
 fn any_other_use_is_denied_and_spends_the_token() {
     let (mut cluster, _) = TestCluster::with_root(4);

@@ -56,6 +56,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let secret_id = request.secret(&SECRET_ID)?;
     let secret_id = secret_id.unwrap_or_else(|| Secret::new(String::new()));
     let (entry, exists) = RoleIdEntry::find(request, role_id)?;
+    // Identify the login for lockout: this fails if the role ID is locked after failed logins.
     request.claim(role_id, &entry.role, exists)?;
     let accessor = accessor(entry.key.expose(), &secret_id);
     let secret_record = request.get_live::<SecretId>((&entry.role, &accessor))?;

@@ -57,6 +57,8 @@ pub static BACKEND: Backend = Backend {
             role::delete,
             "Delete a role and all of its secret IDs. Its tokens can no longer be renewed.",
         ),
+        // The read, write and reset endpoints of each role setting, by its index in
+        // `setting::SETTINGS`.
         reads::<0>(),
         writes::<0>(),
         resets::<0>(),

@@ -77,7 +77,8 @@ pub(super) const ACCESSOR: [Field; 1] = [Field::new(
 )
 .required()];
 
-/// A stored secret ID. Its group is the role name, and its name is the accessor.
+/// A stored secret ID. It is keyed by role name and accessor, so a role's secret IDs form one key
+/// range.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct SecretId {
     /// 0 means unlimited.

@@ -122,7 +122,8 @@ impl Role {
         if !patterns.iter().any(may_match) {
             return Ok(false);
         }
-        // A different role may have taken the name since.
+        // Compare the unique IDs: since the session was issued, the role may have been deleted and
+        // another created with the same name.
         let role = look_up(request, client, principal)?;
         let role = role.filter(|role| role.get("RoleId") == Some(id));
         Ok(role

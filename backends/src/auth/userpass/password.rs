@@ -85,8 +85,9 @@ impl PasswordHash {
     }
 }
 
-/// Hashes a password and returns the encoded [`PasswordHash`]. The salt is generated here, because
-/// the external call's input must be the same each time the request is planned.
+/// Hashes a password and returns the encoded [`PasswordHash`]. The salt is generated here instead
+/// of being passed in, because a request's handler may run several times and must pass the same
+/// input to this computation each time.
 fn hash(password: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut hashed = PasswordHash::dummy();
     rand::fill(&mut hashed.salt).ok()?;

@@ -107,27 +107,27 @@ fn only_the_most_specific_rule_applies() {
         ("s/a", "s/+", "s/a"),
         ("s/a/*", "s/*", "s/a/b"),
         ("s/ab*", "s/a*", "s/abc"),
-        // The later first wildcard.
+        // The pattern whose first wildcard comes later wins.
         ("s/dir/*", "s/+/a", "s/dir/a"),
         ("s/b/+/c", "s/+/b/c", "s/b/b/c"),
         ("s/a*", "s/+", "s/ab"),
         ("s/d/+", "s/+/*", "s/d/e"),
         ("s/+/*", "*", "s/d/e"),
         ("s/*", "+/a/b/c", "s/a/b/c"),
-        // No * at the end.
+        // A pattern that does not end in `*` wins.
         ("s/+", "s/*", "s/a"),
         ("s/+/b", "s/+/b*", "s/a/b"),
         ("s/+/+", "s/+/b*", "s/a/bc"),
         ("s/+/+/+", "s/*", "s/a/b/c"),
-        // Fewer +.
+        // The pattern with fewer `+` wildcards wins.
         ("s/+/b/c", "s/+/+/c", "s/a/b/c"),
         ("s/*", "s/+/*", "s/a/b"),
         ("s/+/b*", "s/+/+/c*", "s/a/b/cd"),
-        // Longer.
+        // The longer pattern wins.
         ("s/+/ba*", "s/+/b*", "s/x/bar"),
         ("s/+/longer/+", "s/+/+/z", "s/x/longer/z"),
         ("s/+/+/longer", "s/+/b/+", "s/x/b/longer"),
-        // Lexically larger.
+        // The lexically larger pattern wins.
         ("s/+/b/+/x", "s/+/+/c/x", "s/a/b/c/x"),
     ] {
         for order in [false, true] {

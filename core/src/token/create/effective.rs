@@ -166,8 +166,9 @@ pub(in crate::token) fn initial_ttl(
     grant
 }
 
-/// Returns the token's bound CIDRs. The requested ones must lie within the role's or else, without
-/// `sudo`, within the parent's. Those also apply if none are requested.
+/// Returns the token's bound CIDRs. The requested CIDRs must lie within the role's CIDRs. If the
+/// role has none, they must lie within the parent's, unless the caller has `sudo`. If no CIDRs are
+/// requested, the token inherits the role's or parent's CIDRs by the same rule.
 pub(super) fn bound_cidrs(
     permit: &Permit<'_, Create>,
     request: &CreateRequest,

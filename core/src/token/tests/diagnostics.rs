@@ -224,7 +224,7 @@ fn tree_listing_is_complete_with_parents_first() {
             .map(|token| token.accessor.as_ref().unwrap().as_str().to_owned())
             .collect();
         ids.sort();
-        assert_eq!(ids, expected, "by {limit}");
+        assert_eq!(ids, expected, "page size {limit}");
     }
     let position = TreePosition::from_slice(&[7; 32]).unwrap();
     let elsewhere = cluster.read(|context| {

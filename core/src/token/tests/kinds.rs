@@ -1,5 +1,5 @@
-//! Tests of batch tokens, roles, bound CIDRs, source paths and token leases. "Row" refers to the
-//! table that maps Vault's behaviour to tests.
+//! Tests of batch tokens, roles, bound CIDRs, source paths and token leases. "Covers" names a topic
+//! in `docs/semantics.md`, which maps Vault's behaviour to tests.
 
 use std::num::NonZeroU32;
 
@@ -133,7 +133,7 @@ impl TestCluster {
     }
 }
 
-/// Row `batch`: what batch tokens cannot have or do.
+/// Covers "batch tokens": the settings and operations that batch tokens do not support.
 #[test]
 fn batch_token_is_not_stored_renewable_or_revocable() {
     let (mut cluster, root) = TestCluster::with_root(1);
@@ -287,7 +287,7 @@ fn a_batch_token_fits_into_a_header() {
     );
 }
 
-/// Rows `batch` and `cascade`: a batch token terminates with its parent or any ancestor, even under
+/// Covers "batch tokens": a batch token becomes invalid with its parent or any ancestor, even under
 /// revoke-orphan. An orphan batch token does not.
 #[test]
 fn batch_token_terminates_with_its_parent() {
@@ -327,12 +327,13 @@ fn batch_token_terminates_with_its_parent() {
         cluster.run_all_cleanup();
         assert!(
             !cluster.is_valid(&child) && cluster.is_valid(&orphan.id),
-            "{how}, settled"
+            "{how}, after cleanup"
         );
     }
 }
 
-/// Row `batch`: a batch token's lease terminates with the token, and with the token's parent.
+/// Covers "batch tokens": a batch token's lease terminates with the token, and with the token's
+/// parent.
 #[test]
 fn leases_terminate_with_their_batch_token() {
     let (mut cluster, root) = TestCluster::with_root(6);
@@ -434,7 +435,7 @@ fn path_revocation_cleans_up_batch_token_leases() {
     assert_eq!(cluster.rows::<BatchLeases>().len(), 0);
 }
 
-/// Row `no_parent`: `create-orphan` is authorized separately from `create`.
+/// Covers "no_parent": `create-orphan` is authorized separately from `create`.
 #[test]
 fn create_orphan_requires_only_its_own_path() {
     let (mut cluster, root) = TestCluster::with_root(7);
@@ -483,7 +484,7 @@ fn create_orphan_requires_only_its_own_path() {
     assert!(cluster.is_valid(&created.id));
 }
 
-/// Rows `roles` and `role policies`.
+/// Covers "token roles".
 #[test]
 fn role_settings_apply_to_its_tokens() {
     let (mut cluster, root) = TestCluster::with_root(8);
@@ -703,7 +704,7 @@ fn leases_are_counted_by_role() {
     assert_eq!(counted("auth"), expected_counts(2, 1));
 }
 
-/// Row `role is live`.
+/// Covers "role changes": changes to a role affect its existing tokens.
 #[test]
 fn a_role_is_read_again_at_each_renewal() {
     let (mut cluster, root) = TestCluster::with_root(9);
@@ -803,7 +804,8 @@ fn role_determines_the_token_type() {
     );
 }
 
-/// Row `CIDR`: a bound token is invalid from other addresses, and its children inherit the binding.
+/// Covers "CIDR": a bound token is invalid from other addresses, and its children inherit the
+/// binding.
 #[test]
 fn bound_token_is_valid_only_from_its_cidrs() {
     let (mut cluster, root) = TestCluster::with_root(11);
@@ -857,8 +859,8 @@ fn bound_token_is_valid_only_from_its_cidrs() {
     assert_eq!(reason(cluster.lookup(&root, TokenTarget::Id(token))), "OK");
 }
 
-/// Row `by source path`: revocation takes one commit, matches whole segments, spares later tokens
-/// and requires `sudo`.
+/// Covers "revocation by source path": revocation takes one commit, matches whole segments, spares
+/// later tokens and requires `sudo`.
 #[test]
 fn path_revocation_revokes_tokens_issued_under_it() {
     let (mut cluster, root) = TestCluster::with_root(12);
@@ -1002,7 +1004,7 @@ fn request_conflicts_with_revocation_of_its_source_path() {
     assert!(touched);
 }
 
-/// Row `token leases`.
+/// Covers "token leases".
 #[test]
 fn a_token_has_a_lease_under_its_path() {
     let (mut cluster, root) = TestCluster::with_root(14);
@@ -1064,7 +1066,7 @@ fn a_token_has_a_lease_under_its_path() {
     assert!(cluster.lookup_lease_as(&root, &owned.id).is_err());
 }
 
-/// The rows of section 3, on the mount's TTL limits.
+/// Covers "max TTL" for the token mount's tuned TTL limits.
 #[test]
 fn tuning_changes_token_ttl_limits() {
     let (mut cluster, root) = TestCluster::with_root(15);

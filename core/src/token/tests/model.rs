@@ -22,7 +22,7 @@ struct Node {
     has_role: bool,
     /// Has only the `default` policy instead of `root`.
     default_only: bool,
-    /// Bound to the home network.
+    /// Whether the token is bound to the CIDR 10.0.0.0/8.
     bound: bool,
     path: &'static str,
 }
@@ -39,7 +39,7 @@ struct Role {
 const PATHS: [&str; 2] = ["auth/token/create", "auth/token/create-orphan"];
 /// The role's source path, which is under the first of `PATHS`.
 const ROLE_PATH: &str = "auth/token/create/ci";
-/// An address inside the home network of bound tokens, and one outside it.
+/// An address inside 10.0.0.0/8, the CIDR that bound tokens use, and an address outside it.
 const ADDRESSES: [&str; 2] = ["10.1.1.1", "11.1.1.1"];
 
 struct Model {
@@ -52,12 +52,12 @@ struct Model {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Creates a child of a node, or of the newest node if `deep` is set.
+    /// Creates a child of a node, or of the newest node if `under_newest` is set.
     Create {
         node: usize,
         deep: bool,
         orphan: bool,
-        /// Bind the token to the home network.
+        /// Bind the token to 10.0.0.0/8.
         bound: bool,
         minutes: Option<u64>,
     },
@@ -82,7 +82,7 @@ enum Step {
         period: Option<u64>,
     },
     DeleteRole,
-    /// Moves all callers into or out of the home network.
+    /// Changes the client address of all callers to one inside or outside 10.0.0.0/8.
     Move {
         away: bool,
     },
@@ -558,9 +558,9 @@ impl Model {
 proptest! {
     #![proptest_config(cases(100))]
 
-    /// G8: revocation is complete, and affects neither orphans, siblings nor any other token.
-    /// Covers batch tokens, tokens of a changing role, CIDR-bound tokens and revocation by source
-    /// path.
+    /// Guarantee G8 in `GUARANTEES.md`: revocation is complete, and affects neither orphans,
+    /// siblings nor any other token. Covers batch tokens, tokens of a changing role, CIDR-bound
+    /// tokens and revocation by source path.
     #[test]
     fn tokens_live_exactly_as_the_model_says(
         seed: u64,

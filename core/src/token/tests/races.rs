@@ -7,7 +7,7 @@ use crate::{
     types::limits::CLEANUP_ROWS_MAX,
 };
 
-/// Mirrors the resolver: returns whether any write touches the read set.
+/// Mirrors the commit-time conflict check: returns whether any write touches the read set.
 pub(crate) fn conflict(reads: &ViewReadSet, txn: Txn) -> bool {
     let inside = |key: &[u8]| {
         reads.keys.iter().any(|read| read == key)
