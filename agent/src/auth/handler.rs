@@ -80,8 +80,9 @@ impl AuthHandler {
             };
             let started = Instant::now();
             match login {
-                // `token_file` may return the same token again. The sinks already have it; reread
-                // the file at most once per `min_backoff`.
+                // The `token_file` method may return the same token again. The sinks already have
+                // that token, so only restore the session. Reread the file at most once per
+                // `min_backoff`.
                 Login::Unwrapped(token) if self.is_issued(&token.session) => {
                     self.sessions.send_replace(Some(Arc::clone(&token.session)));
                     previous = self.maintain(token).await;
@@ -191,8 +192,8 @@ impl AuthHandler {
         Some(Token::from_lookup(authenticated, info))
     }
 
-    /// Returns whether this is the token last published to the sinks. The session cannot be used
-    /// for this, because it is withdrawn just before it expires.
+    /// Returns whether this is the token last published to the sinks. The published session cannot
+    /// be used for this comparison, because it is cleared when the token expires or is revoked.
     fn is_issued(&self, session: &Session) -> bool {
         let issued = self.issued.borrow();
         issued
@@ -210,7 +211,7 @@ impl AuthHandler {
         self.sessions.send_replace(Some(Arc::clone(session)));
     }
 
-    /// Renews a token until it is time to log in again. Returns it if it is still valid.
+    /// Renews a token until it is time to log in again. Returns the token if it is still valid.
     async fn maintain(&mut self, token: Token) -> Option<PreviousToken> {
         tracing::info!("starting renewal process");
         let Token {
@@ -225,7 +226,7 @@ impl AuthHandler {
                         reason,
                         "the token has expired or was revoked, re-authenticating"
                     );
-                    // Stop other tasks from using it.
+                    // Stop other tasks from using the invalid token.
                     self.sessions.send_replace(None);
                     return None;
                 }
@@ -286,8 +287,8 @@ impl AuthHandler {
         })
     }
 
-    /// Waits until the wrapping token has nearly expired, and returns if it is still unused. Once
-    /// it has been unwrapped, returns only for new credentials.
+    /// Waits until the wrapping token has nearly expired, and returns if it is still unused. If the
+    /// wrapping token has been unwrapped, returns only when the auth method finds new credentials.
     async fn wait_for_unwrap(&mut self, token: Secret, ttl: Duration) {
         let expires = Instant::now() + ttl;
         sleep(ttl * 9 / 10).await;
@@ -349,8 +350,8 @@ fn log_renewal_event(event: RenewalEvent) {
     }
 }
 
-/// Renews the previous token during a login, and withdraws the session if that token becomes
-/// invalid first.
+/// Renews the previous token during a login, and clears the published session if that token becomes
+/// invalid before the login completes.
 async fn withdraw(sessions: SessionSender, previous: Option<PreviousToken>) -> Infallible {
     let Some(PreviousToken {
         renewer,
@@ -375,8 +376,8 @@ async fn withdraw(sessions: SessionSender, previous: Option<PreviousToken>) -> I
     pending().await
 }
 
-/// Returns when to log in again. It leaves time for many retries, with jitter to spread out agents
-/// that started together.
+/// Returns when to log in again. The time is early enough for many retries, and has jitter to
+/// spread out agents that started together.
 fn relogin_time(expires_at: Instant) -> Instant {
     let now = Instant::now();
     let remaining = expires_at.saturating_duration_since(now);

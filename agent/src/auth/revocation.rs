@@ -49,7 +49,8 @@ async fn poll(client: &Client) {
     loop {
         sleep(every - jitter(every / 4)).await;
         match client.lookup_self().await {
-            // Each lookup would consume a use.
+            // The token is use-limited, and each lookup would consume one of its uses, so stop
+            // polling.
             Ok(info) if info.num_uses.is_some() => return pending().await,
             Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
             Ok(_) | Err(_) => {}

@@ -185,7 +185,8 @@ impl Cache {
         };
         let mut store = self.store();
         // Identical requests may have run concurrently, and each caller uses its own response.
-        // Serve the first from the cache, and keep renewing the others under a different key.
+        // Serve the first response from the cache. Store later and non-renewable responses under a
+        // key that no request matches, so that they are tracked but never served.
         let is_taken = (store.find(&request.key, now))
             .is_some_and(|first| first.credential != entry.credential);
         let key = match is_taken || !info.renewable {
@@ -194,7 +195,8 @@ impl Cache {
         };
         let removed = store.insert(key, entry);
         drop(store);
-        // Eviction does not revoke leases. Their holders can use them until they expire.
+        // Evicting an entry to make room does not revoke its lease. The holder can use the lease
+        // until it expires.
         self.evicted(&removed, "room");
         self.start_renewing(request, &key, &info);
     }
@@ -299,6 +301,9 @@ impl Cache {
         self.evicted(&removed, "cleared");
     }
 
+    /// Stops renewing removed entries, logs them and updates the metrics. `reason` is the metric
+    /// label. Subscribers are notified, except for the reasons `room` (evicted for capacity) and
+    /// `unfollowed` (the lease or token could not be tracked).
     fn evicted(&self, removed: &[RemovedEntry], reason: &'static str) {
         self.stop_renewing(removed);
         for (key, entry) in removed {

@@ -1,5 +1,6 @@
-//! Connects the cache to `lifetimes`: renews cached entries, and evicts those that expire or are
-//! revoked anywhere in the cluster.
+//! Connects the cache to `Lifetimes`, the task that renews tokens and leases and watches for their
+//! revocation. Cached entries are renewed, and are evicted when they expire or are revoked anywhere
+//! in the cluster.
 
 use std::sync::Arc;
 
@@ -74,7 +75,8 @@ impl Cache {
         };
         match tracked {
             Ok(()) => debug!(target: LOG, path, method, "initiating renewal"),
-            // Its revocation would go unnoticed, so it must not be served to anyone else.
+            // The revocation of an untracked lease or token would go unnoticed, so the response
+            // must not be served from the cache.
             Err(error) => {
                 debug!(target: LOG, path, method, %error, "failed to track the lease or token; not caching it");
                 let removed: Vec<RemovedEntry> = self.store().remove(key).into_iter().collect();

@@ -35,6 +35,7 @@ pub struct ClusterConfig {
     pub never_retry: bool,
 }
 
+/// The cluster settings merged from the files read so far.
 #[derive(Default)]
 pub(super) struct Draft {
     addresses: Option<Vec<ApiUrl>>,

@@ -21,8 +21,7 @@ pub struct Annotation {
     pub suffix: Suffix,
     /// The type of its value.
     pub value_type: ValueType,
-    /// Its default, as a literal value. Where it describes a value instead, it is only used in the
-    /// documentation.
+    /// Its default: a literal value, or a description that is used only in the documentation.
     pub default: &'static str,
     /// The flag and environment variable that override the default for all pods.
     pub flag: Option<(&'static str, &'static str)>,

@@ -43,8 +43,8 @@ pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
     named.collect()
 }
 
-/// Returns whether the sidecar is a native one. A job's pod needs that in order to finish, unless
-/// it stops the agent itself.
+/// Returns whether to inject a Kubernetes native sidecar, which is an init container that keeps
+/// running. A job's pod needs one in order to finish, unless the job stops the agent itself.
 pub(super) fn is_native_sidecar(pod: &Value, annotations: &Annotations<'_>) -> bool {
     if annotations.configured(&table::NATIVE_SIDECAR).is_some() {
         return annotations.flag(&table::NATIVE_SIDECAR);

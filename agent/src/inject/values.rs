@@ -40,6 +40,7 @@ impl Defaults {
 /// A pod's validated annotations.
 #[derive(Debug)]
 pub struct Annotations<'a> {
+    /// Maps an annotation's name and suffix to its full name and value in the pod.
     given: BTreeMap<(&'static str, Option<&'a str>), (&'a str, &'a str)>,
     defaults: &'a Defaults,
 }

@@ -2,8 +2,8 @@
 //! or through its parent. The client's [`Renewer`] does the renewing, and watch streams report
 //! revocations.
 //!
-//! Each lease is renewed once after its token's watch has started, so that no revocation falls into
-//! the gap.
+//! Each lease is renewed once after the watch on its token has started. That renewal detects a
+//! revocation that happened before the watch began.
 
 mod roster;
 mod watches;
@@ -92,12 +92,13 @@ impl Lifetimes {
         let was_watched = roster.is_watched(accessor);
         let wait = match was_watched {
             true => Duration::ZERO,
-            // The lease is renewed earlier, as soon as its token is watched.
+            // This is only an upper bound: the lease is renewed as soon as the watch on its token
+            // starts.
             false => Duration::from_millis(LIFETIMES_WATCH_WAIT_MS),
         };
         renewer.keep_lease_of(accessor, lease_id, terms, Instant::now() + wait)?;
         if !was_watched && roster.is_watched(accessor) {
-            // The watch started concurrently and missed this lease.
+            // The token's watch started concurrently and did not trigger this lease's renewal.
             renewer.renew_leases_of(accessor);
         }
         Ok(())

@@ -57,11 +57,11 @@ pub(super) async fn run(shared: Arc<Shared>, mut clients: Clients, mut sessions:
 struct GroupWatch {
     shared: Arc<Shared>,
     index: usize,
-    /// The client, and so the token, that opens the stream.
+    /// The client that opens the watch stream. Its token authenticates the stream.
     openers: watch::Receiver<Client>,
     /// The watched accessors, in request order.
     accessors: Vec<String>,
-    /// The group's count of additions when the watch started.
+    /// The number of tokens ever added to the group, as of the start of the watch.
     added: u64,
     /// All events up to this revision were received for the tokens marked as watched.
     revision: Option<u64>,
@@ -95,8 +95,8 @@ impl GroupWatch {
                 Restart::Failed(error) => {
                     let is_compacted = error.is_compacted();
                     if is_compacted || !error.is_transient() {
-                        // Events may have been missed. Unmark the tokens, so that their leases are
-                        // renewed once the watch resumes.
+                        // Events may have been missed. Mark the tokens as not watched, so that
+                        // their leases are renewed, and thereby checked, once the watch resumes.
                         self.revision = None;
                         let accessors = self.accessors.iter().map(String::as_str);
                         self.shared.roster.mark(accessors, false);

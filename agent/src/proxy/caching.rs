@@ -12,8 +12,9 @@ use super::{Exchange, Proxy, RequestToken, WRAP_TTL, grpc, http};
 use crate::cache::{self, CacheableRequest, FlightOutcome, Key};
 
 impl Proxy {
-    /// Returns the request and path keys of a cacheable request. It must be a login, or use the
-    /// auto-auth token or a token issued through this agent.
+    /// Returns the cache key of a cacheable request, and a key for its path under which an
+    /// uncacheable response is remembered. The request must be a login, or use the auto-auth token
+    /// or a token issued through this agent.
     pub(super) fn cache_keys(&self, exchange: &Exchange) -> Option<(Key, Key)> {
         let body = exchange.plan.cache_body.as_ref()?;
         let headers = exchange.request.headers();
@@ -50,8 +51,8 @@ impl Proxy {
             kind,
             body,
         ]);
-        // Use the full key for gRPC, whose path is in the message, and for auth paths, whose result
-        // depends on the credentials.
+        // Use the request's full key as the path key for gRPC, whose path is in the message, and
+        // for auth paths, whose result depends on the credentials.
         let path = match exchange.protocol {
             Protocol::Http if !uri.path().starts_with("/v1/auth/") => {
                 cache.request_key(&[method, uri.path().as_bytes()])
@@ -102,7 +103,8 @@ impl Proxy {
             RequestToken::Own(token) => self.tracked_accessor(token),
             RequestToken::Anonymous => None,
         };
-        // Its token may have been revoked meanwhile.
+        // The request's token is no longer tracked, so it may have been revoked while the request
+        // ran.
         if !exchange.plan.is_login && accessor.is_none() {
             return FlightOutcome::Failed;
         }

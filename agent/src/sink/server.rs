@@ -16,8 +16,8 @@ use crate::wait::Backoff;
 /// Log target of the file sink.
 const FILE_LOG: &str = "tenure_agent::sink::file";
 
-/// One sink. A blocking write cannot be cancelled, so `newest` stops an old token from overwriting
-/// a newer one.
+/// One sink. A blocking write cannot be cancelled, so `newest_sequence` stops an old token from
+/// overwriting a newer one.
 struct Sink {
     config: SinkConfig,
     /// Sequence number of the newest token written. Locked during a write.

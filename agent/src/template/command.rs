@@ -65,7 +65,8 @@ impl Command {
         let mut process = Process::new(program);
         process.args(arguments).process_group(0).kill_on_drop(true);
         process.stdin(Stdio::null()).stdout(Stdio::null());
-        // A pipe would be closed when the command ends, and kill the daemons that it has started.
+        // Do not use a pipe: it would be closed when the command exits, which would kill any daemon
+        // that the command started and that still writes to it.
         process.stderr(Stdio::null());
         let child = process
             .spawn()

@@ -56,12 +56,13 @@ pub struct AwsAction {
     pub name: &'static str,
     /// The action's parameters.
     pub parameters: Vec<(String, String)>,
-    /// A random parameter that changes each time the request is planned.
+    /// A random parameter that changes each time the request's handler runs.
     pub random_parameter: RandomParameter,
 }
 
-/// A randomly generated parameter. Equality ignores it, so that planning a request again does not
-/// repeat a completed action.
+/// A randomly generated parameter. Equality ignores it: a handler may run several times for one
+/// request and generates a new value each time, which must not make a completed action look like a
+/// new one.
 #[derive(Clone, Debug, Default)]
 pub struct RandomParameter(pub Option<(&'static str, String)>);
 

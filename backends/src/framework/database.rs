@@ -89,11 +89,13 @@ pub struct Statements {
 pub struct DatabaseUserRevocation {
     /// The user's name.
     pub name: String,
-    /// Its revocation statements, with placeholders. Without any, its objects are reassigned and it is dropped.
+    /// The user's revocation statements, with placeholders. If there are none, the user's objects
+    /// are reassigned and the user is dropped.
     pub texts: Vec<String>,
-    /// The path that issued it. The objects of users from the same path are reassigned to the same owner.
+    /// The path that issued the user. The objects of users from the same path are reassigned to the
+    /// same owner.
     pub source: String,
-    /// Whether an earlier attempt to revoke it failed.
+    /// Whether an earlier attempt to revoke the user failed.
     pub is_retry: bool,
 }
 

@@ -129,7 +129,7 @@ impl Request<'_> {
     /// Fails if the state cannot be read.
     pub fn delete_expired<R: Expiring>(&mut self) -> Result<Reply, RequestError> {
         let (view, now) = (self.context.view, self.context.now);
-        // After a restore, expiration is held until an operator resumes it.
+        // After a snapshot restore, expiration is paused until an operator resumes it.
         if view.get::<ExpirationHolds>(&())?.is_some() {
             return Ok(Reply::default());
         }
@@ -154,7 +154,8 @@ impl Request<'_> {
             self.txn.delete::<BackendRows>(&row.key);
         }
         Ok(Reply {
-            // The token only signals more work: deleted rows do not appear in the next page.
+            // The page token only signals that more work may remain. It is not needed as a cursor,
+            // because the deleted rows are gone when the next page is read.
             next_page: match due.last() {
                 Some(last) => hex::encode(key_of::<BackendRows>(&last.key)),
                 None => String::new(),

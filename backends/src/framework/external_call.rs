@@ -133,11 +133,11 @@ impl IntentRecord {
 pub struct ExternalCalls {
     completed: Vec<(ExternalCall, ExternalResult)>,
     pending: RefCell<Option<ExternalCall>>,
-    /// The claimed user name, if the request is a login.
+    /// The login attempt, if the request is a login with guessable credentials.
     pub(crate) claim: RefCell<Option<LoginAttempt>>,
     /// The external work to run after the last plan's transaction commits.
     follow_up: RefCell<Option<FollowUp>>,
-    /// The hash of the name that the request unlocks.
+    /// The hash of the user name whose lockout the request clears.
     pub(crate) unlocked: RefCell<Option<NameHash>>,
     pub(crate) failed_logins: Arc<FailedLogins>,
 }

@@ -332,7 +332,8 @@ mod tests {
         assert!(!locks());
     }
 
-    /// A flood of names evicts other names from the flood first.
+    /// Failed logins with many different names evict each other before they evict a name with more
+    /// failures.
     #[test]
     fn name_with_most_failures_is_evicted_last() {
         let mount = MountId::issue(&mut TestRandom::new(1));

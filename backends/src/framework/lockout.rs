@@ -1,6 +1,7 @@
 //! User lockout, which limits password guessing. After too many consecutive failed logins, a name
 //! is locked for a time, even for correct credentials. An auth method with guessable credentials
-//! only has to call [`Request::claim`]. The threshold and duration can be tuned per mount.
+//! only has to call [`Request::begin_login_attempt`]. The threshold and duration can be tuned per
+//! mount.
 //!
 //! Failures are counted in a fixed-size table in the active node's memory. The lock of an existing
 //! user is committed, so that it survives a failover. It is stored with the mount's records and
@@ -104,10 +105,7 @@ impl ExternalCalls {
 }
 
 /// Plans the transaction that locks a user on every node. It is empty if the auth method was
-/// disabled, or if the name was unlocked and `failed` no longer has its count.
-///
-/// # Errors
-/// Fails if the state cannot be read or the record cannot be encrypted.
+/// disabled, or if the name was unlocked and `failed_logins` no longer has its count.
 pub fn lock(
     context: Context<'_>,
     claim: &LoginAttempt,

@@ -1,8 +1,8 @@
 //! Request fields that Tenure does not implement.
 //!
 //! Backend endpoints and the `sys/` and `auth/token/` routes both declare such fields as
-//! [`Unsupported`] and pass every field they did not use through [`review`]. A field is never
-//! dropped silently unless its value is empty or the declared default.
+//! [`Unsupported`] and pass every field they did not use through [`check_unused_fields`]. A field
+//! is never dropped silently unless its value is empty or the declared default.
 
 use tenure_core::{request_error::RequestError, token::ErrorKind, types::Ttl};
 

@@ -131,7 +131,7 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
     }
     if root.access_key != old_key {
         check_account(request, &root)?;
-        // An unfinished rotation applied to the previous key.
+        // An unfinished rotation concerned the previous key, so its intent record is obsolete.
         request.delete::<RotationIntent>("");
     }
     request.put("", &root)?;

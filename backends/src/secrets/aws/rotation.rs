@@ -177,8 +177,9 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
              other key first",
         ));
     }
-    // Committing the intent record stops any concurrent rotation from storing its key, so an
-    // orphaned key stays orphaned.
+    // Committing the intent record replaces that of any concurrent rotation, which then cannot
+    // store its new key. A key that is classified as orphaned here therefore never becomes the key
+    // in use.
     let mut new = RotationIntent {
         user: user.clone(),
         old_key_id: root.access_key.clone(),
@@ -188,8 +189,8 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     push_base62(request.random, ID_CHARS, &mut new.id);
     let intent = request.write_intent("", &new)?;
-    // After half of the time limit, the periodic task could be about to treat the new key as
-    // orphaned.
+    // Give up after half of the time limit. Any later, the periodic task might treat the new key as
+    // orphaned and delete it before it is stored.
     let last_ms = intent.started_ms.saturating_add(AWS_ROTATION_MS_MAX / 2);
     if pending.is_none_or(|pending| pending != intent) || request.context.now.get() > last_ms {
         return Err(RequestError::invalid(

@@ -174,7 +174,8 @@ fn write_or_delete(
     data: Option<Secret<Vec<u8>>>,
 ) -> Result<Reply, RequestError> {
     let (caller, path) = (caller(request)?, path(request));
-    // This request deletes the token, so nothing would clean up the write.
+    // The token's last use deletes the token, so a secret written by this request would never be
+    // cleaned up.
     if caller.is_last_use() {
         return Err(LAST_USE);
     }

@@ -40,7 +40,8 @@ pub(super) struct PasswordChange {
     #[prost(uint64, tag = "5")]
     retry_ms: u64,
     /// Whether the database confirmed that it set the new password. If so, the new password is kept
-    /// even if the old one still works: a pooler may have its own user list, and a replica may lag.
+    /// even if the old one still works: a connection pooler may have its own user list, and a
+    /// replica may lag.
     #[prost(bool, tag = "6")]
     is_set: bool,
 }
@@ -85,8 +86,8 @@ impl PasswordChange {
     }
 
     /// Returns whether the outcome of the attempt that started at `started_at` may still be
-    /// recorded. That holds only for the latest attempt while it is unsettled; afterwards, another
-    /// attempt may have started or the connection may have changed.
+    /// recorded. That is true only for the latest attempt while it is in flight; afterwards,
+    /// another attempt may have started or the connection may have changed.
     pub fn is_current_attempt(&self, started_at: UnixMillis, now: UnixMillis) -> bool {
         let until = started_at.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
         self.is_unsettled(now) && self.unsettled_until_ms == until.get()
@@ -209,7 +210,7 @@ mod tests {
         assert!(change.is_none() && password == "a");
     }
 
-    /// A pooler may keep accepting only the old password.
+    /// A connection pooler may keep accepting only the old password.
     #[test]
     fn confirmed_password_is_kept_until_verified() {
         let (mut change, mut password) = (None, "old".to_owned());

@@ -305,7 +305,7 @@ fn renew(
     calls.call_database(call)?.check()
 }
 
-/// Returns the server on which to revoke a user, and how to revoke it.
+/// Returns the database server on which to revoke a user, and how to revoke the user.
 fn revocation(
     scope: &Scope<'_>,
     record: &CredentialRecord,

@@ -144,8 +144,9 @@ pub(super) fn due(
     Ok((due.into_values().collect(), next))
 }
 
-/// Starts a rotation that is due. For a static role, it sets the new password. For a connection, it
-/// only checks the outcome of the last attempt, since no caller requested a rotation.
+/// Starts a rotation that is due. For a static role, the rotation sets the new password. For a
+/// connection, it only logs in to learn the outcome of the last attempt, because a root password is
+/// changed only at a caller's request.
 pub(super) fn begin_due(
     scope: &Scope<'_>,
     owner: &PasswordOwner,

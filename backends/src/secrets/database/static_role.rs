@@ -243,7 +243,8 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let (role, now) = (request.get::<StaticRole>(name)?, request.context.now);
     let change = role.and_then(|role| role.change);
-    // An attempt in progress may still replace the last password that clients could read.
+    // An attempt in flight may still change the user's password. Deleting the role now would lose
+    // the new password and invalidate the last one that clients could read.
     if change.is_some_and(|change| change.is_unsettled(now)) {
         return Err(pending());
     }

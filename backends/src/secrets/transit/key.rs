@@ -94,7 +94,7 @@ pub(super) fn key_not_found() -> RequestError {
 }
 
 impl Key {
-    /// Returns the key's type, or an error if this version does not recognize it.
+    /// Returns the key's type, or an error if this server version does not recognize it.
     pub fn checked_type(&self) -> Result<KeyType, RequestError> {
         let message = "this node does not support the key's type; the key was created by a newer \
              server version";

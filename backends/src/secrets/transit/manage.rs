@@ -198,7 +198,8 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     key_reply(request, loaded)
 }
 
-/// Rotates the due keys in one page of the index. Until then, requests use the previous version.
+/// Rotates the keys that are due, in one page of the automatic rotation index. Until this task
+/// rotates a due key, requests keep using its current version.
 pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let page = match request.list::<AutoRotated>() {
         Err(error) if error.reason == NOT_FOUND.reason => return Ok(Reply::default()),

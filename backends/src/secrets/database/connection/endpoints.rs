@@ -122,7 +122,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     }
     let mut warnings = settings::update(&mut connection.settings, request)?;
-    // The URL can specify its own user.
+    // A changed URL may also change the admin, because the URL can contain a user name.
     let may_change_admin = user != connection.username || old_url != connection.url;
     if may_change_admin
         && credential::connection_has_credentials(request.context.view, request.mount.id, name)?

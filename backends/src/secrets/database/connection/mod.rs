@@ -156,7 +156,7 @@ impl Connection {
     }
 }
 
-/// Checks that the database accepts a login, before anything is started.
+/// Checks that the database accepts a login, so that a request fails before it commits any state.
 pub(super) fn check_server(
     request: &Request<'_>,
     server: &DatabaseServer,

@@ -8,6 +8,8 @@ use tenure_core::state::{KvMetadatas, KvVersions, SecretNames};
 use crate::testing::*;
 
 #[derive(Clone, Debug)]
+/// An operation on the secret at an index into `NAMES`, which is the first field. `Versions` also
+/// has an action (0 delete, 1 undelete, 2 destroy) and a version number.
 enum Step {
     Put(u8, Option<u8>),
     Patch(u8),

@@ -103,7 +103,7 @@ fn old_versions_decrypt_until_disallowed() {
     assert!(world.rows::<tenure_core::state::BackendRows>().is_empty());
 }
 
-/// This is what allows a standby to serve these endpoints.
+/// Writing nothing is what allows a standby to serve these endpoints.
 #[test]
 fn crypto_endpoints_write_nothing() {
     let mut world = cluster(3);
