@@ -98,7 +98,7 @@ impl Upstream {
     }
 
     /// Returns the number of requests that the node has received, or only lease grants if
-    /// `for_leases` is set.
+    /// `lease_grants_only` is set.
     ///
     /// # Errors
     /// Fails if the node's metrics cannot be read.

@@ -81,7 +81,7 @@ pub async fn create_revocable_tokens<C: SystemClient>(
     Ok(created.take())
 }
 
-/// Measures an operation, with one closed-loop worker for each client in `calls`.
+/// Measures an operation, with one closed-loop worker for each client.
 ///
 /// # Errors
 /// Fails if no request completed.

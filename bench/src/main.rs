@@ -1,6 +1,6 @@
-//! The load generator. It benchmarks Tenure, the bare stack beneath it and OpenBao on this machine,
-//! each through its own protocol. Clusters are real processes in temporary directories, which are
-//! deleted on exit.
+//! The load generator. It benchmarks Tenure, OpenBao and the bare stack (Tenure's gRPC, Raft and
+//! RocksDB layers alone) on this machine, each through its own protocol. Clusters are real
+//! processes in temporary directories, which are deleted on exit.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod agent;

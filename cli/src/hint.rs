@@ -72,7 +72,8 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
     }
 }
 
-/// Returns whether a login was denied. That has the same reason as a denial by a policy.
+/// Returns whether a login was denied. The error's reason is the same as for a policy denial, so
+/// only the message distinguishes the two.
 fn is_failed_login(error: &Error) -> bool {
     let fragments = ["login denied", "failed logins"];
     fragments.iter().any(|text| error.message().contains(text))

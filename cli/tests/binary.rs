@@ -352,8 +352,8 @@ async fn orphan_creation_falls_back_to_sudo() {
     let sent = setup.fake().state().last_create.clone().unwrap();
     assert!(sent.no_parent && !sent.orphan, "{sent:?}");
 
-    // A token that is not an orphan is not retried, and an orphan is denied if both permissions are
-    // missing.
+    // A denied request for a non-orphan token is not retried. A request for an orphan fails only if
+    // both the create-orphan attempt and the sudo attempt are denied.
     setup.fake().push(denied());
     assert_eq!(code(&setup.run(&["token", "create"]).await), 2);
     setup.fake().push(denied());

@@ -15,7 +15,7 @@ const WRITE: &str = "TENURE_WRITE_DOCS";
 /// A generated page.
 struct Page {
     file: &'static str,
-    /// Path of the source file.
+    /// Path of the text file that defines the page's rows.
     rows: &'static str,
     head: &'static str,
     columns: &'static str,

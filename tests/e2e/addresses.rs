@@ -62,7 +62,8 @@ fn nodes_move_one_at_a_time() {
                 true => cluster.wait_active().await?,
                 false => cluster.standby().await?,
             };
-            // The load only knows the old address, so stop it before the move.
+            // The traffic generator only knows the node's old address, so stop it before the
+            // address changes.
             let ledger = traffic.finish().await?;
             cluster.change_addresses(moving)?;
             cluster.restart(moving).await?;

@@ -19,8 +19,8 @@ const TTL_SECONDS: i64 = 600;
 /// The most of that TTL that a test run may consume.
 const MAX_ELAPSED_SECONDS: i64 = 120;
 
-/// Detects cluster time that follows the fastest voter's clock, which would expire the ten-minute
-/// token, or the node's own clock.
+/// Fails if cluster time follows the fastest voter's clock, which would expire the ten-minute token
+/// early, or if a node uses its own skewed clock instead of cluster time.
 #[test]
 fn one_clock_skewed_by_a_day_changes_no_ttl() {
     run("clock::one_clock_skewed_by_a_day", async |scenario| {
@@ -46,7 +46,7 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
                     // A leader with a skewed clock must step down.
                     wait_until("another node is active", WAIT_TIMEOUT, async || {
                         let now = cluster.wait_active().await?;
-                        ensure(now != skewed, || "it is active still".into())
+                        ensure(now != skewed, || "the skewed node is still active".into())
                     })
                     .await?;
                 }
@@ -67,7 +67,7 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
 
 /// A single node's clock is an hour ahead and is then corrected. TTLs are durations, so they are
 /// unaffected, even if cluster time started from the wrong clock. Downtime during a restart counts
-/// towards them.
+/// against a TTL.
 #[test]
 fn correcting_a_fast_clock_changes_no_ttl() {
     run("clock::correcting_a_fast_clock_changes", async |scenario| {
@@ -101,7 +101,7 @@ fn correcting_a_fast_clock_changes_no_ttl() {
         cluster.node(0)?.shift_clock(2 * hour)?;
         check_token_lifetime(&cluster, "the clock is wrong again").await?;
         cluster.node(0)?.shift_clock(0)?;
-        check_token_lifetime(&cluster, "and right again").await?;
+        check_token_lifetime(&cluster, "the clock is corrected again").await?;
         let long = cluster.root_at(0)?.lookup_token(&long).await;
         let left = long.map_err(text)?.ttl.map_or(0, |ttl| ttl.seconds);
         ensure(
@@ -138,7 +138,7 @@ fn tokens_that_expired_during_an_outage_are_rejected() {
             let status = cluster.node(0)?.status().await.map_err(text)?;
             let leader = status.ha.unwrap_or_default().leader_address;
             let found = cluster.nodes.iter().position(|node| node.url() == leader);
-            found.ok_or_else(|| format!("{leader:?} leads"))
+            found.ok_or_else(|| format!("the leader address {leader:?} matches no node"))
         })
         .await?;
         let unsealed = cluster.node((leader + 1) % 3)?;
@@ -261,7 +261,7 @@ async fn check_short_lease_expires(cluster: &ServerCluster, through: usize) -> O
                 Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
                 Err(error) => Err(error.to_string()),
                 Ok(lease) => Err(format!(
-                    "node {index} still returns it, with TTL {:?}",
+                    "node {index} still returns the lease, with TTL {:?}",
                     lease.ttl
                 )),
             },

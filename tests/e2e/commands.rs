@@ -61,7 +61,7 @@ fn every_argument_of_every_command() {
             home: directory.clone(),
             address: format!("http://{address}"),
         };
-        wait_until("the server serves", WAIT_TIMEOUT, async || {
+        wait_until("the server accepts requests", WAIT_TIMEOUT, async || {
             shell.run_ok(&["kv", "put", "secret/kept", "k=v"], "").await
         })
         .await?;
@@ -91,7 +91,7 @@ fn every_argument_of_every_command() {
         scenario.log(format!("exit codes 0, 1 and 2: {codes:?}"));
         // Enough cases must get past the CLI's own argument parsing.
         ensure(codes[0] + codes[2] > 1_000, || {
-            "hardly any reached the server".into()
+            "too few cases reached the server".into()
         })?;
         let faults = faults.lock().map_err(text)?.clone();
         ensure(faults.is_empty(), || {

@@ -129,7 +129,7 @@ async fn check_new_clients_are_served(cluster: &ServerCluster, crowd: usize) -> 
 }
 
 /// A connection's first call is a write that waits for an active node. When the listener is full, a
-/// new client must evict an idle connection instead of that one.
+/// new client must evict an idle connection, not the connection with the pending write.
 #[test]
 fn new_connection_does_not_evict_a_pending_first_call() {
     let name = "crowds::new_connection_does_not_evict_a_pending_first_call";
@@ -201,8 +201,8 @@ fn sixteen_tokens_cannot_exhaust_the_streams() {
                 silent.push(silent_stream(&channel, token.expose()).await?);
             }
         }
-        // Another tenant and the operator can still open a keep-alive stream, and the operator a
-        // watch.
+        // Another tenant and the operator can still open a keep-alive stream, and the operator can
+        // still open a watch.
         let (token, _) = create_token(&root, token_request("other")).await?;
         let other = cluster.node(0)?.client_with_token(&token);
         for client in [&other, &root] {

@@ -38,11 +38,11 @@ pub(super) struct Fetched {
 /// How long a fetched value is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Validity {
-    /// Unknown, so it is polled.
+    /// The response has no TTL, so the value is polled.
     Unknown,
-    /// For its lease's TTL.
+    /// The value is valid for the TTL of its lease or token.
     Leased(Duration),
-    /// Until the server rotates it.
+    /// The value is valid until the server rotates it, after this duration.
     Until(Duration),
     /// A local file, which is polled.
     File,

@@ -29,11 +29,12 @@ pub(super) struct Job {
     pub wait: Option<(Duration, Duration)>,
     pub fatal: bool,
     pub queries: BTreeSet<Query>,
-    /// When it is next rendered, if a change is pending.
+    /// The time of the next rendering, or `None` if no change or retry is pending.
     pub due: Option<Instant>,
-    /// When the first pending change arrived.
+    /// The time of the first change since the last rendering. The `wait` maximum is measured from
+    /// it.
     pub changed: Option<Instant>,
-    /// Whether it has been rendered at least once.
+    /// Whether the template has been rendered at least once.
     pub done: bool,
     /// Backoff after failed renderings.
     pub backoff: Backoff,

@@ -180,7 +180,8 @@ impl<U: Upstream> Renderer<U> {
             Ok(files) => {
                 self.jobs.retain(Job::is_variable);
                 if files.is_empty() {
-                    // Unused secrets are dropped after a rendering. Without files none is due.
+                    // Unused secrets are normally dropped after a rendering. With no file templates
+                    // left, the reload triggers no rendering, so drop them now.
                     self.update_wanted_queries();
                 }
                 self.jobs.splice(0..0, files);

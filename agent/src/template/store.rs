@@ -32,9 +32,9 @@ pub(super) enum FetchEvent {
 }
 
 struct Entry {
-    /// When it is next fetched, or `None` during a fetch.
+    /// The time of the next fetch, or `None` while a fetch is in flight.
     due: Option<Instant>,
-    /// When it was last fetched.
+    /// The time of the last successful fetch.
     fetched: Option<Instant>,
     failures: u32,
     backoff: Backoff,
@@ -126,7 +126,7 @@ impl<U: Upstream> Store<U> {
         }
     }
 
-    /// Starts the fetches that are due, and returns when the next one is.
+    /// Starts the fetches that are due, and returns the time at which the next fetch is due.
     pub fn start(&mut self, now: Instant) -> Option<Instant> {
         let mut next: Option<Instant> = None;
         for (query, entry) in &mut self.entries {

@@ -1,4 +1,5 @@
-//! A cluster of bare stack nodes, and its load-generating clients.
+//! A cluster of bare stack nodes, and its load-generating clients. The bare stack is the
+//! benchmark's baseline: gRPC, Raft and RocksDB, without tokens, policies or encryption.
 
 use std::{cell::Cell, net::SocketAddr, path::Path, rc::Rc};
 

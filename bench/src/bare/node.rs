@@ -1,4 +1,5 @@
-//! One node of the bare stack, run as a child process of this program.
+//! One node of the bare stack, run as a child process of this program. The bare stack is the
+//! benchmark's baseline: gRPC, Raft and RocksDB, without tokens, policies or encryption.
 
 use std::{
     net::SocketAddr,

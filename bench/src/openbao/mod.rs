@@ -118,7 +118,8 @@ impl System for OpenBao {
         Ok(true)
     }
 
-    /// Returns the negated number of remaining accessors, because OpenBao has no suitable counter.
+    /// Returns the number of remaining token accessors, negated. OpenBao has no counter of expired
+    /// tokens, but this value also rises by one for each token that is deleted.
     async fn expired_count(&mut self) -> Outcome<i64> {
         let mut http = HttpClient::connect(self.cluster.active().await?).await?;
         let path = "/v1/auth/token/accessors?list=true";

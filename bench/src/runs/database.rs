@@ -179,8 +179,8 @@ async fn create_users(
     ))
 }
 
-/// Runs the same database work without Tenure, as a baseline for its effect on lookups on this
-/// machine.
+/// Drops the same number of users with psql instead of Tenure. This baseline shows how much the
+/// database's own work slows token lookups on this machine.
 async fn without_tenure(
     tenure: &Tenure,
     database: &Postgres,
@@ -320,7 +320,8 @@ async fn outage(
     })
     .await?;
     let (ended, queued) = (began.elapsed(), memory_mib(tenure).await?);
-    // Tenure keeps retrying during this time.
+    // Tenure keeps retrying the revocations during these 30 seconds, which must not increase its
+    // memory.
     for _ in 0..30 {
         sleep(Duration::from_secs(1)).await;
         peak = peak.max(memory_mib(tenure).await?);

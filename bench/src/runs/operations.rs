@@ -1,5 +1,5 @@
-//! Measures the throughput of Tenure, the bare stack and OpenBao, alternating between them in one
-//! run.
+//! Measures the throughput of Tenure, OpenBao and the bare stack (Tenure's gRPC, Raft and RocksDB
+//! layers alone), alternating between them in one run.
 
 use std::{
     path::{Path, PathBuf},
@@ -162,8 +162,8 @@ impl Clusters {
         let (mut written, mut served_locally) = (WriteStats::default(), Vec::new());
         for round in 0..rounds.max(1) {
             // Rotate the order in each round, because each system inherits the disk state that the
-            // previous one left. Tenure goes first overall, since it determines how much the bare
-            // stack writes.
+            // previous one left. Tenure goes first in the first round, because the bare stack must
+            // write the same number of keys and bytes that Tenure was measured to write.
             for turn in 0..SYSTEMS.len() {
                 let system = SYSTEMS[(round + turn) % SYSTEMS.len()];
                 let measured =

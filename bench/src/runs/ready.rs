@@ -129,6 +129,8 @@ async fn step_down_gap(tenure: &mut Tenure) -> Outcome<Duration> {
     Ok(gap)
 }
 
+/// Kills and restarts the node. Returns the time from process start to the first response, and from
+/// the last key share to the first acknowledged write.
 async fn restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
     let node = tenure.node(TargetNode::Active).await?;
     tenure.cluster.node_mut(node)?.kill();

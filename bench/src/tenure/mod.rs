@@ -144,7 +144,8 @@ impl Tenure {
         let mut counts = ServerCounts::default();
         if operation.is_read() {
             counts.served_locally = metrics::served_locally(&before, &after, LOOKUP_SELF);
-            // Otherwise a standby that forwards reads would appear to serve them itself.
+            // Check that only the target node served reads. Without this check, a standby that
+            // forwards its reads would be credited with serving them.
             let mut others = (0..)
                 .zip(&counts.served_locally)
                 .filter(|(at, _)| *at != node);

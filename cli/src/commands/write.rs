@@ -143,8 +143,8 @@ pub(super) fn show(
         let report = data_report(&response.data, ttl, response.warnings, request_id)?;
         output.show(&report, env, console)?;
     }
-    // A status below 400 means that the caller accepts partial failure
-    // (`partial_failure_response_code`).
+    // The caller can accept a partial batch failure by setting `partial_failure_response_code` to a
+    // status below 400. Only a status of 400 or above fails the command.
     if response.partial_status >= 400 {
         console.error("Error: some items of the batch failed; see \"error\" in batch_results");
         return Ok(code::REJECTED);

@@ -113,7 +113,8 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
     );
 }
 
-/// As its token nears expiry, the agent reads the file again. Finding the same token must not make it loop ever faster.
+/// As its token nears expiry, the agent reads the token file again. If the file still has the same
+/// token, the agent must back off rather than poll faster and faster.
 #[test]
 fn token_file_is_polled_with_backoff_until_it_changes() {
     run("agent::auth::token_file_is_polled_with", async |scenario| {
@@ -145,7 +146,7 @@ fn token_file_is_polled_with_backoff_until_it_changes() {
         }
         let counts = (lookups, agent.log()?.matches("token written").count());
         ensure(matches!(counts, (1..=20, 1)), || {
-            format!("looked up and written {counts:?} times")
+            format!("unexpected (lookup, sink write) counts: {counts:?}")
         })?;
         let second = write_token("1h").await?;
         ensure(wait_for_new_content(&sink, &first).await? == second, || {
@@ -246,7 +247,7 @@ fn an_agent_logs_in_by_each_method() {
             })?;
         }
         ensure(!dir.join("password").exists(), || {
-            "the password is still there".to_owned()
+            "the password file was not removed".to_owned()
         })?;
 
         // With `exit_on_err`, a failed login makes the agent exit with an error.

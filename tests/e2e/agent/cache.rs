@@ -125,7 +125,7 @@ fn leased_responses_are_cached() {
             http.with_token(&child);
             let child_lease = expect_cache("miss", http.request("POST", grant, request).await?)?;
             ensure(child_lease["lease_id"] != second["lease_id"], || {
-                "shared".into()
+                "two tokens shared a cached lease".into()
             })?;
             expect_cache("hit", http.request("POST", grant, request).await?)?;
             let body = json!({ "token": child }).to_string();
@@ -228,7 +228,7 @@ fn programs_call_the_cluster_through_the_agent() {
         ensure(one.lease_id == same.lease_id, || {
             format!("{one:?} {same:?}")
         })?;
-        // No form of HTTP lookup reveals it either.
+        // No form of HTTP token lookup reveals the agent's token either.
         let mut root = Http::connect(&fixture.cluster, 0, fixture.cluster.root().expose()).await?;
         let policy = r#"path "auth/token/lookup" { capabilities = ["update"] }
             path "sys/leases/grant/*" { capabilities = ["update"] }"#;

@@ -117,7 +117,7 @@ pub async fn wait_for_new_content(path: &Path, old: &str) -> Outcome<String> {
         async || {
             let found = std::fs::read_to_string(path).map_err(text)?;
             match found.is_empty() || found == old {
-                true => Err(format!("it holds {} bytes", found.len())),
+                true => Err(format!("the file is empty or unchanged ({} bytes)", found.len())),
                 false => Ok(found),
             }
         },

@@ -88,11 +88,11 @@ async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
         "the new user can't log in".into()
     })?;
     wait_until("the old user is rejected", WAIT_TIMEOUT, async || {
-        ensure(!can_log_in(postgres, &old)?, || "it can log in".into())
+        ensure(!can_log_in(postgres, &old)?, || "the revoked user can still log in".into())
     })
     .await?;
     ensure(!directory.join("secret-id").exists(), || {
-        "the secret id is still there".into()
+        "the secret ID file was not removed".into()
     })?;
     for process in processes.iter_mut().rev() {
         process.terminate();

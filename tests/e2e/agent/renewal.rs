@@ -128,8 +128,9 @@ fn leases_are_renewed_when_no_stream_is_available() {
                 .request("POST", "auth/token/create", r#"{"ttl":12}"#)
                 .await?;
             let child = Secret::new(child.text("/auth/client_token")?);
-            // The agent reopens its watch when it caches a new token, which would free a stream slot
-            // later. Once it reports the revocation of a newer token, the reopening is done.
+            // The agent reopens its watch whenever it caches a new token. If that happened after
+            // the test had used up all stream slots, it would free one. So revoke a newer token and
+            // wait for the agent to log it, which shows that the watch has been reopened.
             let younger = http
                 .request("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
                 .await?;
@@ -144,7 +145,8 @@ fn leases_are_renewed_when_no_stream_is_available() {
                 .agent
                 .wait_for_log("expired or revoked in the cluster", 1)
                 .await?;
-            // Fill all nodes concurrently, before the first renewal is due.
+            // Use up the stream slots on all nodes concurrently, so that this finishes before the
+            // first renewal is due.
             let nodes = fixture.cluster.nodes.iter();
             let _watches =
                 try_join_all(nodes.map(|node| take_all_streams(node.client_with_token(&token))))

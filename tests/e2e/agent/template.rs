@@ -68,7 +68,7 @@ fn files_follow_their_secrets() {
         put(&mut http, "two").await?;
         let second = wait_for_new_content(&fixed, "one").await?;
         ensure(second == "two", || second)?;
-        wait_until("the command is run for each", WAIT_TIMEOUT, async || {
+        wait_until("the command has run once for each change", WAIT_TIMEOUT, async || {
             let seen = std::fs::read_to_string(dir.join("seen")).map_err(text)?;
             ensure(seen == "onetwo", || seen)
         })
@@ -137,7 +137,7 @@ fn init_container_exits_after_rendering() {
             ensure(exit.success(), || format!("the agent exited with {exit}"))?;
             for file in ["token", "out/static", "out/leased", "seen"] {
                 let path = scenario.dir().join(file);
-                ensure(path.exists(), || format!("{file} isn't there"))?;
+                ensure(path.exists(), || format!("{file} was not written"))?;
             }
             Ok(())
         },

@@ -65,11 +65,11 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     ensure(moto.grants_read_access(&key)?, || {
         "clearing the cache revoked a key".into()
     })?;
-    scenario.log("step 5: they are evicted");
+    scenario.log("step 5: cache entries are evicted");
 
     let cached_lease = row(&client.run_line(READ)?, "lease_id")?;
     server.run_line("vault lease revoke -prefix aws/creds/readonly")?;
-    wait_until("AWS has no user left", WAIT_TIMEOUT, async || {
+    wait_until("all IAM users are deleted", WAIT_TIMEOUT, async || {
         let users = moto.users()?;
         ensure(users.is_empty(), || format!("{users:?}"))
     })
@@ -93,7 +93,7 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     requires_the_header(scenario, client.terminal).await
 }
 
-/// Runs step 2 of the tutorial.
+/// Runs step 2 of the tutorial, which configures the auth methods and the AWS secrets engine.
 fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Outcome<()> {
     server.export_key(&moto.admin);
     server.export("AWS_ENDPOINT_URL", &moto.url());
@@ -187,7 +187,7 @@ struct AgentHost {
 }
 
 impl AgentHost {
-    /// Runs step 3 of the tutorial.
+    /// Runs step 3 of the tutorial, which starts the agent and checks its auto-auth token.
     async fn start(
         scenario: &Scenario,
         mut terminal: Terminal,
@@ -320,7 +320,7 @@ impl AgentHost {
         Ok(token)
     }
 
-    /// Runs step 5 of the tutorial.
+    /// Runs step 5 of the tutorial, which evicts cache entries by clearing and by revoking them.
     async fn evict(&mut self, lease: &str, token: &str) -> Outcome<()> {
         let post = |data: &str, path: &str| {
             format!("curl --fail --request POST --data '{data}' $VAULT_AGENT_ADDR/{path}")
@@ -366,7 +366,7 @@ impl AgentHost {
         self.terminal.run_line(line)
     }
 
-    /// Waits until the agent has logged all of `wanted` since the last command.
+    /// Waits until the agent has logged all of `expected` since the last command.
     async fn wait_for_logs(&self, expected: &[&str]) -> Outcome<()> {
         wait_until(
             "the agent logs what the tutorial shows",

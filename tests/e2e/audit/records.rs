@@ -36,9 +36,9 @@ fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usi
     Ok(counts)
 }
 
-/// For calls through a standby, the active node records writes and the standby records reads, each
-/// once and with the deciding rule. Stream messages, snapshots and denials are recorded too. No
-/// value, token or accessor appears in the logs.
+/// When a client calls a standby, the active node records the writes and the standby records the
+/// reads. Each call is recorded once, with the policy rule that allowed it. Stream messages,
+/// snapshots and denials are recorded too. No secret value, token or accessor appears in the logs.
 ///
 /// Fails if a standby also records the calls that it forwards.
 #[test]
@@ -141,7 +141,7 @@ fn every_call_is_recorded_once_where_it_executes() {
         for index in 0..3 {
             let log = audit_log_path(&cluster, index)?;
             ensure(canaries.scan(&log)? > 1_000, || {
-                "the scan proves nothing".into()
+                "too little of the log was scanned for the check to be meaningful".into()
             })?;
             let mode = fs::metadata(&log).map_err(text)?.permissions().mode();
             ensure(mode & 0o7777 == 0o600, || format!("{mode:o}"))?;
@@ -215,7 +215,7 @@ fn no_record_is_lost_when_files_rotate() {
                     .await?
                     .must_be(204)?;
             }
-            wait_until("there is a new file", WAIT_TIMEOUT, async || {
+            wait_until("the node has created a new log file", WAIT_TIMEOUT, async || {
                 ensure(log.exists(), || "not yet".into())
             })
             .await?;
@@ -256,15 +256,15 @@ fn devices_come_and_go_with_the_configuration() {
         let two = "audit \"stdout\" \"out\" {}\naudit \"file\" \"other\" {\n  options {\n    file_path = \
                    \"{dir}/other.log\"\n  }\n}\n";
         configure(&mut cluster, 0, two)?;
-        wait_until("the new devices are there", WAIT_TIMEOUT, async || {
+        wait_until("the new devices are enabled", WAIT_TIMEOUT, async || {
             let names = names().await?;
             ensure(names == ["other", "out"], || format!("{names:?}"))
         })
         .await?;
         let other = cluster.node(0)?.dir.join("other.log");
         let out = cluster.node_mut(0)?.process()?.stdout().to_owned();
-        // One device has the record before the response, and the other shortly after.
-        wait_until("both are written to", WAIT_TIMEOUT, async || {
+        // The response waits for only one device to write the record, so the other may lag briefly.
+        wait_until("both devices have records", WAIT_TIMEOUT, async || {
             let counts = [records(&other)?.len(), records(&out)?.len()];
             ensure(!counts.contains(&0), || format!("{counts:?}"))
         })

@@ -29,7 +29,7 @@ const TO_PIPE: &str =
 
 async fn ensure_not_audited(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let client = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
-    let error = client.lookup_self().await.err().ok_or("a call is served")?;
+    let error = client.lookup_self().await.err().ok_or("a call succeeded without an audit record")?;
     let is_expected = error.code() == Code::Unavailable && error.reason() == Some("NOT_AUDITED");
     ensure(is_expected, || error.to_string())
 }
@@ -59,7 +59,7 @@ async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) ->
     )?;
     let keys = cluster.keys()?.clone();
     let unsealed = cluster.node(index)?.client().unseal(&keys.shares[0]).await;
-    ensure(!unsealed.map_err(text)?.sealed, || "it is sealed".into())?;
+    ensure(!unsealed.map_err(text)?.sealed, || "the node is sealed".into())?;
     http.with_token(cluster.root().expose());
     let rejected = http
         .request("GET", "auth/token/lookup-self", "")
@@ -70,8 +70,8 @@ async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) ->
     })
 }
 
-/// With a full disk, all calls are rejected without effect and no partial record remains. The node
-/// detects free space without needing a call.
+/// With a full disk, all calls are rejected without effect and no partial record remains. Once
+/// space is freed, the node recovers by itself, without waiting for a call.
 #[test]
 fn full_disk_rejects_calls() {
     run(
@@ -96,7 +96,7 @@ fn full_disk_rejects_calls() {
             let written = root
                 .write_policy("refused", r#"path "a" { capabilities = ["read"] }"#)
                 .await;
-            ensure(written.is_err(), || "a policy is written".into())?;
+            ensure(written.is_err(), || "a policy write succeeded without an audit record".into())?;
             check_problem_is_reported(&mut cluster, 0).await?;
             let length = fs::metadata(&log).map_err(text)?.len();
             ensure(length == FULL_BYTES - ROOM_BYTES, || {
@@ -113,7 +113,7 @@ fn full_disk_rejects_calls() {
             ensure(!format!("{policies:?}").contains("refused"), || {
                 "the rejected write was applied".into()
             })?;
-            ensure(!records(&log)?.is_empty(), || "nothing is recorded".into())
+            ensure(!records(&log)?.is_empty(), || "the audit log is empty".into())
         },
     );
 }
@@ -140,7 +140,7 @@ fn hung_device_does_not_stop_the_cluster() {
             let started = Instant::now();
             let rejected = ensure_not_audited(&cluster, active).await;
             ensure(started.elapsed() < HANG_TIMEOUT, || {
-                format!("it took {:?}", started.elapsed())
+                format!("the rejection took {:?}", started.elapsed())
             })?;
             rejected
         })
@@ -157,10 +157,11 @@ fn hung_device_does_not_stop_the_cluster() {
         scenario.log("calls are rejected and the problem is reported");
         wait_until("another node leads", WAIT_TIMEOUT, async || {
             let now = cluster.wait_active().await?;
-            ensure(now != active, || "it still leads".into())
+            ensure(now != active, || "the node with the hung device is still active".into())
         })
         .await?;
-        // A forwarded call is recorded by the node that executes it, so it succeeds.
+        // The former leader forwards this write. The new active node executes and records it, so it
+        // succeeds.
         create_token(&cluster.root_at(active)?, token_request("passed on")).await?;
 
         // One working device is enough.
@@ -197,7 +198,7 @@ fn hung_device_does_not_stop_the_cluster() {
         let started = Instant::now();
         here.lookup_self().await.map_err(text)?;
         ensure(started.elapsed() < Duration::from_secs(2), || {
-            format!("it took {:?}", started.elapsed())
+            format!("the lookup took {:?}", started.elapsed())
         })
     });
 }

@@ -131,7 +131,8 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             who.clone()
         })?;
 
-        // The CLI sends a request ID, so the response is saved once it is complete.
+        // The CLI sends a request ID, so this read takes the path on which the server stores the
+        // completed response for retries.
         let shell = Shell::new(&cluster, 1, scenario.dir())?;
         let read = shell.run_ok(&["read", "-format=json", "aws/creds/reader"])?;
         let read: serde_json::Value = serde_json::from_str(&read).map_err(text)?;
@@ -142,7 +143,7 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             token: String::new(),
         };
         ensure(moto.grants_read_access(&credentials)?, || {
-            format!("it doesn't work: {read}")
+            format!("the credentials from the CLI do not work: {read}")
         })?;
         let token = [
             "write",

@@ -31,17 +31,17 @@ fn damaged_snapshot_changes_nothing() {
             let mut newer = file.clone();
             newer[11] = 9;
             let cases = [
-                ("nothing", Vec::new(), "DAMAGED_SNAPSHOT"),
+                ("an empty file", Vec::new(), "DAMAGED_SNAPSHOT"),
                 (
-                    "cut off",
+                    "a file without its last byte",
                     file[..file.len() - 1].to_vec(),
                     "DAMAGED_SNAPSHOT",
                 ),
-                ("half", file[..middle].to_vec(), "DAMAGED_SNAPSHOT"),
+                ("half a file", file[..middle].to_vec(), "DAMAGED_SNAPSHOT"),
                 ("a flipped bit", flip_bits(middle, 1), "DAMAGED_SNAPSHOT"),
-                ("more", [file.as_slice(), b"x"].concat(), "DAMAGED_SNAPSHOT"),
+                ("a file with trailing data", [file.as_slice(), b"x"].concat(), "DAMAGED_SNAPSHOT"),
                 (
-                    "an archive of a peer",
+                    "another product's archive",
                     include_bytes!("../../fuzz/corpus/archive/foreign").to_vec(),
                     "NOT_A_SNAPSHOT",
                 ),
@@ -50,7 +50,7 @@ fn damaged_snapshot_changes_nothing() {
                     b"\x1f\x8b\x08\x00".to_vec(),
                     "DAMAGED_SNAPSHOT",
                 ),
-                ("newer", newer, "NEWER_SNAPSHOT"),
+                ("a newer format version", newer, "NEWER_SNAPSHOT"),
             ];
             let active = cluster.wait_active().await?;
             for (label, bad, reason) in cases {
@@ -64,7 +64,7 @@ fn damaged_snapshot_changes_nothing() {
                     }
                 }
             }
-            ensure(state(&root).await? == before, || "changed".into())?;
+            ensure(state(&root).await? == before, || "the state changed".into())?;
             restore(&root, &file, false).await.map_err(text)?;
             ensure(state(&root).await? == records(&file)?, || {
                 "the state differs from the snapshot".into()
@@ -148,7 +148,7 @@ fn interrupted_restore_changes_nothing() {
                 })
                 .await?;
             }
-            ensure(state(&root).await? == before, || "changed".into())?;
+            ensure(state(&root).await? == before, || "the state changed".into())?;
 
             let (task, resume) = start_stalled_restore(cluster.root_at(active)?, &file);
             wait_until("the restore is in progress", WAIT_TIMEOUT, async || {
@@ -160,10 +160,10 @@ fn interrupted_restore_changes_nothing() {
             cluster.node_mut(active)?.kill();
             drop(resume);
             ensure(task.await.map_err(text)?.is_err(), || {
-                "it was restored".into()
+                "the interrupted restore succeeded".into()
             })?;
             cluster.wait_active_except(&[active]).await?;
-            ensure(state(&root).await? == before, || "changed".into())?;
+            ensure(state(&root).await? == before, || "the state changed".into())?;
             restore(&root, &file, false).await.map_err(text)?;
             cluster.restart(active).await?;
             cluster.unseal(active).await?;

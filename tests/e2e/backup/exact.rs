@@ -43,7 +43,7 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
         let is_pending = now
             .keys()
             .any(|key| PENDING.iter().any(|table| key.starts_with(table)));
-        ensure(!is_pending, || "something is left".into())
+        ensure(!is_pending, || "revocation cleanup is still pending".into())
     })
     .await?;
     let request = GrantLeaseRequest {
@@ -125,7 +125,7 @@ fn a_restore_is_exact_on_every_node() {
             ensure(time(&members) <= time(&after), || {
                 "time ran backwards".into()
             })?;
-            ensure(after.expiration_held_since.is_some(), || "not held".into())?;
+            ensure(after.expiration_held_since.is_some(), || "expiration is not paused after the restore".into())?;
             // The cluster keeps working: a new write reaches all nodes and survives a leader
             // change.
             let (new, _) = create_token(&cluster.client()?, token_request("new")).await?;
@@ -185,7 +185,7 @@ fn foreign_snapshot_requires_force_and_seals() {
             let (ours, _) = create_token(&cluster.client()?, token_request("ours")).await?;
             let before = state(&cluster.client()?).await?;
             let rejected = restore(&cluster.client()?, &file, false).await;
-            let rejected = rejected.err().ok_or("it was restored")?;
+            let rejected = rejected.err().ok_or("the snapshot was restored without force")?;
             ensure(rejected.reason() == Some("KEYRING_MISMATCH"), || {
                 text(&rejected)
             })?;
@@ -193,13 +193,13 @@ fn foreign_snapshot_requires_force_and_seals() {
                 text(&rejected)
             })?;
             ensure(state(&cluster.client()?).await? == before, || {
-                "changed".into()
+                "the state changed".into()
             })?;
 
             let restored = restore(&cluster.client()?, &file, true).await;
             let restored = restored.map_err(text)?;
             for node in &cluster.nodes {
-                wait_until("it is sealed", WAIT_TIMEOUT, async || {
+                wait_until("the node is sealed", WAIT_TIMEOUT, async || {
                     let status = node.status().await.map_err(text)?;
                     ensure(status.sealed, || "still unsealed".into())
                 })

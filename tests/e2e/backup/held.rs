@@ -1,5 +1,5 @@
-//! After a restore, expired records are not cleaned up until an operator resumes expiration. They
-//! cannot be used in the meantime.
+//! A restore pauses expiration, which the API calls a hold. Expired records are not cleaned up
+//! until an operator resumes expiration, but they cannot be used in the meantime.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const LEASES: [u8; 2] = [2, 23];
 const TOKENS: [u8; 2] = [2, 16];
 /// Long enough to save a snapshot on a busy machine.
 const TTL_SECONDS: i64 = 8;
-/// Longer than cleanup would take if it were not held.
+/// Longer than cleanup would take if expiration were not paused.
 const CLEANUP_WAIT: Duration = Duration::from_secs(3);
 
 fn rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2]) -> usize {
@@ -41,10 +41,10 @@ fn expired_records_remain_until_expiration_resumes() {
             let (token, _) = create_token(&root, short).await?;
             let file = save(&root).await?;
             let saved = super::records(&file)?;
-            wait_until("both are cleaned up", WAIT_TIMEOUT, async || {
+            wait_until("the lease and the token are cleaned up", WAIT_TIMEOUT, async || {
                 let now = state(&root).await?;
-                ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "lease".into())?;
-                ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "token".into())
+                ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "the lease record remains".into())?;
+                ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "the token record remains".into())
             })
             .await?;
 
@@ -77,7 +77,7 @@ fn expired_records_remain_until_expiration_resumes() {
             // Background work that deletes nothing continues: a new quota counts existing leases.
             let quota = root.write_lease_count("held", "held", 10).await;
             quota.map_err(text)?;
-            wait_until("the quota has counted", WAIT_TIMEOUT, async || {
+            wait_until("the quota has finished counting", WAIT_TIMEOUT, async || {
                 let quota = root.read_lease_count("held").await.map_err(text)?;
                 ensure(!quota.counting, || format!("{quota:?}"))
             })
@@ -86,17 +86,17 @@ fn expired_records_remain_until_expiration_resumes() {
             let active = cluster.wait_active().await?;
             let through = cluster.root_at((active + 1) % 3)?;
             through.resume_expiration().await.map_err(text)?;
-            wait_until("both are cleaned up", WAIT_TIMEOUT, async || {
+            wait_until("the lease and the token are cleaned up", WAIT_TIMEOUT, async || {
                 let now = state(&root).await?;
-                ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "lease".into())?;
-                ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "token".into())
+                ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "the lease record remains".into())?;
+                ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "the token record remains".into())
             })
             .await?;
             let again = root.resume_expiration().await.err();
             let reason = again.as_ref().and_then(|error| error.reason());
             ensure(reason == Some("NOT_HELD"), || format!("{again:?}"))?;
             let status = root.cluster_status().await.map_err(text)?;
-            ensure(status.expiration_held_since.is_none(), || "held".into())
+            ensure(status.expiration_held_since.is_none(), || "expiration is still paused".into())
         },
     );
 }

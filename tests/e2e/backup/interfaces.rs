@@ -61,7 +61,7 @@ fn cli_saves_and_restores() {
             let dir = scenario.dir().join("snapshots");
             fs::create_dir_all(&dir).map_err(text)?;
             let file = dir.join("a.snap");
-            let path = file.to_str().ok_or("a path")?;
+            let path = file.to_str().ok_or("the path is not valid UTF-8")?;
             let verb = ["operator", "raft", "snapshot"];
             let args_with = |last: &[&'static str]| {
                 let mut all: Vec<&str> = verb.to_vec();
@@ -109,11 +109,11 @@ fn cli_saves_and_restores() {
             }
             // A rejected save leaves no file.
             let lost = dir.join("lost.snap");
-            let lost = lost.to_str().ok_or("a path")?;
+            let lost = lost.to_str().ok_or("the path is not valid UTF-8")?;
             let args = ["operator", "raft", "snapshot", "save", lost];
             cluster.root_at(standby)?.seal().await.map_err(text)?;
             let rejected = tenure(&cluster, standby, &args)?;
-            ensure(!rejected.status.success(), || "a sealed node saved".into())?;
+            ensure(!rejected.status.success(), || "a sealed node saved a snapshot".into())?;
             ensure(names(&dir)? == ["a.snap"], || format!("{:?}", names(&dir)))?;
             interrupted(&cluster, &dir).await
         },
@@ -176,7 +176,7 @@ fn http_saves_and_restores() {
                 let half = http.upload("POST", target, &file[..file.len() / 2]).await?;
                 half.must_be(400)?;
                 ensure(get_cubbyhole(&root, "x").await?.contains("after"), || {
-                    "restored".into()
+                    "a truncated snapshot was restored".into()
                 })?;
                 let mut http = Http::connect(&cluster, through, token.expose()).await?;
                 let method = ["POST", "PUT"][n];
@@ -267,8 +267,9 @@ fn snapshot_operations_require_sudo() {
     );
 }
 
-/// A save consumes one use of a use-limited token on any node. A restore needs one more use than it
-/// consumes.
+/// Saving a snapshot consumes one use of a use-limited token, on any node. A restore also consumes
+/// one use, but is rejected if that is the token's last, so it needs a token with at least two
+/// uses.
 async fn limited(cluster: &ServerCluster, root: &Client, file: &[u8]) -> Outcome<()> {
     for (uses, restores) in [(1, false), (2, true)] {
         let request = CreateTokenRequest {

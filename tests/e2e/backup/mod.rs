@@ -1,5 +1,6 @@
-//! Snapshot save and restore on real nodes (G23). A restore is exact on every node. Damaged
-//! snapshots and those under other keys are rejected, and an interrupted restore has no effect.
+//! Snapshot save and restore on real nodes (guarantee G23 in GUARANTEES.md). A restore is exact on
+//! every node. Damaged snapshots and those under other keys are rejected, and an interrupted
+//! restore has no effect.
 
 mod broken;
 mod exact;
@@ -21,7 +22,7 @@ use crate::text;
 /// A snapshot record: its value, create revision and last modification revision.
 type Record = (Vec<u8>, u64, u64);
 
-/// Key of the expiration hold, which a restore writes.
+/// Key of the record that pauses expiration. A restore writes it.
 const HOLD: [u8; 2] = [2, 4];
 /// Key of the record that marks when the state was restored.
 const RESTORE_MARK: [u8; 2] = [2, 64];

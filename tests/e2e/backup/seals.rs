@@ -53,7 +53,7 @@ async fn expect_rejected(cluster: &ServerCluster, file: &[u8], message: &str) ->
     let error = restore(&root, file, true)
         .await
         .err()
-        .ok_or("it was restored")?;
+        .ok_or("the snapshot was restored")?;
     let is_expected = error.code() == Code::FailedPrecondition
         && error.reason() == Some("OTHER_SEAL")
         && error.to_string().contains(message);

@@ -1,10 +1,12 @@
-//! The admin of a connection keeps its access, and can always revoke the users that exist.
+//! The PostgreSQL admin user of a database connection keeps its access, and can always revoke the
+//! users that Tenure has issued.
 
 use super::fixture::{DISABLE, Fixture, expect_error};
 use super::*;
 use crate::run;
 
-/// Counts the admin's memberships in leased users, except those that PostgreSQL 16 gives to a role's creator.
+/// Counts the admin's memberships in the roles of leased users, except those that PostgreSQL 16
+/// gives to a role's creator.
 const MEMBERSHIPS: &str = "SELECT count(*) FROM pg_auth_members
     WHERE member = 'admin'::regrole AND pg_get_userbyid(roleid) LIKE 'v-%' AND NOT admin_option";
 
@@ -75,7 +77,9 @@ fn memberships_from_earlier_releases_are_removed() {
             let revoked = db.issue("kept").await?;
             db.revoke_fully(&revoked).await?;
             let live = db.issue("kept").await?;
-            // The first grant is the one that earlier releases committed. The others are the operator's.
+            // Earlier Tenure releases left the admin a member of each revoked user's role, as the
+            // first grant simulates. The other two grants simulate memberships that an operator
+            // added, which must remain.
             let grants = format!(
                 r#"CREATE ROLE "v-unmarked"; GRANT "{}", "{}", "v-unmarked" TO CURRENT_USER"#,
                 revoked.name, live.name

@@ -37,7 +37,8 @@ impl Fixture {
         })
     }
 
-    /// Writes a role whose users get `extra` run after their creation.
+    /// Writes a role that runs the `extra` SQL after creating each user, and `revocation` to revoke
+    /// it.
     pub async fn role(&mut self, name: &str, extra: &str, revocation: &str) -> Outcome<()> {
         let statements = json!({
             "creation_statements": [CREATION, extra],
@@ -62,7 +63,8 @@ impl Fixture {
         self.http.request("POST", "sys/leases/revoke", &lease).await
     }
 
-    /// Revokes a user, and checks that it has neither a login nor a session when the call returns.
+    /// Revokes a user, and checks that the user can no longer log in and has no open database
+    /// session when the call returns.
     pub async fn revoke_fully(&mut self, user: &User) -> Outcome<()> {
         self.revoke(user).await?.must_be(204)?;
         ensure(

@@ -75,7 +75,8 @@ fn a_silent_host_does_not_hide_the_next_one() {
             .must_be(204)?;
         let user = db.issue("app").await?;
         db.revoke_fully(&user).await?;
-        // The verification tried the silent host, and so did the first session of the pool.
+        // Exactly two connections tried the unresponsive host: the one that verified the
+        // configuration, and the pool's first connection.
         silent.set_nonblocking(true).map_err(text)?;
         let attempts = silent.incoming().map_while(Result::ok).count();
         ensure(attempts == 2, || format!("{attempts} attempts"))

@@ -143,7 +143,8 @@ pub(super) fn bounded(value: String) -> FunctionResult {
     }
 }
 
-/// Prefixes each line with `padding`. Sprig's version also indents empty lines (`empty_too`).
+/// Prefixes each line with `padding`. Sprig's version also indents empty lines
+/// (`indent_empty_lines`).
 pub(super) fn indented(padding: &str, value: &str, empty_too: bool) -> String {
     let line = |line: &str| match line.is_empty() && !empty_too {
         true => String::new(),

@@ -39,7 +39,8 @@ pub(crate) struct Options {
 
 /// Runs the cluster until SIGINT, SIGTERM or SIGHUP, then stops the nodes and deletes their data.
 pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
-    // The nodes die with the thread that starts them, so that must be the main thread.
+    // Each node receives a parent-death signal when the thread that spawned it exits, so the nodes
+    // must be spawned from the main thread.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

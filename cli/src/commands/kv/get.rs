@@ -71,6 +71,8 @@ pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, 
     })
 }
 
+/// Reads `version`, or the latest version if it is 0. Returns the data and whether that version is
+/// deleted.
 pub(super) async fn read(
     location: &SecretLocation,
     version: u64,

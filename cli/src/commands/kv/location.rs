@@ -70,8 +70,8 @@ impl SecretLocation {
         }
     }
 
-    /// Returns the API path for `part`, such as `data` or `metadata`. Version 1 has no such
-    /// segment.
+    /// Returns the API path with `segment`, such as `data` or `metadata`, after the mount. Version
+    /// 1 paths have no such segment.
     pub(super) fn path(&self, part: &str) -> String {
         let middle = if self.versioned { part } else { "" };
         let parts = [self.mount.as_str(), middle, self.name.as_str()];

@@ -40,6 +40,7 @@ pub(super) async fn delete(args: DeleteArgs, context: &mut Context<'_>) -> Resul
     context.success(&args.path.common, &message, &response.warnings)
 }
 
+/// Writes the version numbers to `endpoint`, which is `delete`, `undelete` or `destroy`.
 pub(super) async fn run(
     part: &str,
     args: VersionsArgs,

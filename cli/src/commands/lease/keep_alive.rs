@@ -109,8 +109,9 @@ async fn print_events(
     ))
 }
 
-/// Returns whether a failure before the first response points to a wrong address or certificate.
-/// A request that was sent and then interrupted may only have met a node that just failed.
+/// Returns whether a failure before the first response indicates a wrong address or certificate. A
+/// transport error or timeout may instead mean that the node has just failed, so those are retried
+/// until `FIRST_RESPONSE_TIMEOUT` has passed.
 fn is_misconfigured(kind: ErrorKind, waited: Duration) -> bool {
     !matches!(kind, ErrorKind::Transport | ErrorKind::Deadline) || waited >= FIRST_RESPONSE_WITHIN
 }

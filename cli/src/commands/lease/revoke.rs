@@ -61,7 +61,7 @@ pub(crate) async fn revoke_prefix(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let response = match force {
-        // It requires sudo, so it always covers every token's leases.
+        // A forced revocation requires sudo, so it always covers the leases of all tokens.
         true => progress::wait("Revoking leases", client.revoke_force(target))
             .await
             .map(|()| RevokePrefixResponse::default()),

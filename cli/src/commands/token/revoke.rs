@@ -64,7 +64,8 @@ impl RevokeArgs {
             return Ok(None);
         }
         let path = self.target.as_deref().unwrap_or_default().trim_matches('/');
-        // A token would match no path, and the command would report success without revoking it.
+        // Reject a token passed by mistake. It would match no path, so the command would report
+        // success without revoking anything.
         if path.split('/').next() != Some("auth") {
             return Err(Failure::local(
                 "Error: -mode=path takes a path under auth/, such as auth/approle; nothing was \
