@@ -122,7 +122,7 @@ fn an_address_in_use_is_rejected() {
         listener.set_nonblocking(true).map_err(text)?;
         assert!(
             listener.accept().is_err(),
-            "it connected to the other server"
+            "the dev cluster connected to the server that already had the address"
         );
         Ok(())
     });

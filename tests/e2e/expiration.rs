@@ -206,7 +206,7 @@ async fn check_cubbyhole_is_deleted(cluster: &ServerCluster, token: &Secret) -> 
     let before = operations().await?;
     let root = cluster.client()?;
     root.revoke_token(token).await.map_err(text)?;
-    wait_until("its secrets are deleted", WAIT_TIMEOUT, async || {
+    wait_until("the cubbyhole's secrets are deleted", WAIT_TIMEOUT, async || {
         let count = operations().await? - before;
         ensure(count > SMALL_SECRETS, || format!("{count} operations"))
     })

@@ -191,7 +191,7 @@ async fn late_read(client: Client, revoked: Secret, number: usize) -> Outcome<()
         _ => client.lookup_self().await.is_ok(),
     };
     ensure(!accepted, || {
-        format!("late read {number}: the resumed leader returned a revoked token")
+        format!("queued read {number}: the resumed leader returned a revoked token")
     })
 }
 
@@ -215,11 +215,11 @@ async fn check_late_write(
         let found = match client.lookup_token(&Secret::new(id.clone())).await {
             Ok(_) => true,
             Err(error) if is_invalid_token(&error) => false,
-            Err(error) => return Err(format!("lookup of a late write: {error}")),
+            Err(error) => return Err(format!("failed to look up a queued write: {error}")),
         };
         match outcome {
-            Ok(()) => ensure(found, || "an acknowledged late write is lost".into())?,
-            Err(Applied::No) => ensure(!found, || "a rejected late write took effect".into())?,
+            Ok(()) => ensure(found, || "an acknowledged queued write is lost".into())?,
+            Err(Applied::No) => ensure(!found, || "a rejected queued write took effect".into())?,
             Err(Applied::Maybe) => {}
         }
     }
@@ -362,7 +362,7 @@ fn step_down_under_load() {
             let active = cluster.wait_active().await?;
             let started = Instant::now();
             let through = cluster.root_at((active + 1 + round % 2) % 3)?;
-            wait_until("it steps down", WAIT_TIMEOUT, async || {
+            wait_until("the active node steps down", WAIT_TIMEOUT, async || {
                 through.step_down().await
             })
             .await?;

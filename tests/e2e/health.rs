@@ -62,7 +62,7 @@ fn health_follows_the_node_lifecycle() {
     );
 }
 
-/// Waits until both listeners report the `wanted` status for each of `SERVICES`.
+/// Waits until both listeners report the `expected` status for each of `SERVICES`.
 async fn expect(cluster: &ServerCluster, index: usize, expected: [bool; 3]) -> Outcome<()> {
     let node = cluster.node(index)?;
     for (service, expected) in SERVICES.into_iter().zip(expected) {

@@ -18,6 +18,7 @@ fn mounts() {
         let mount_json = r#"{"type":"kv","description":"d","options":{"version":"2"},
             "config":{"default_lease_ttl":3600,"max_lease_ttl":0}}"#;
         let tuned = r#"{"default_lease_ttl":3600,"max_lease_ttl":2764800,"description":"d"}"#;
+        // Like Vault, these endpoints return their fields both at the top level and under `data`.
         let at = |name: &str, label: &str| {
             format!(r#"{{"{name}":{label},"data":{{"{name}":{label}}}}}"#)
         };

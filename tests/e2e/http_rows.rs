@@ -75,7 +75,7 @@ impl Rows {
         Ok(response)
     }
 
-    /// Checks all rows in order.
+    /// Checks all cases in order.
     pub async fn check_all(&mut self, rows: &[Row<'_>]) -> Outcome<()> {
         for row in rows {
             self.check(*row).await?;

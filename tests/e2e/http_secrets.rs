@@ -103,7 +103,7 @@ fn kv1() {
         let large = format!(r#"{{"a":"{}"}}"#, "b".repeat(900 << 10));
         rows.check(("PUT", "kv/large", &large, 204, "")).await?;
         let read = rows.check(("GET", "kv/large", "", 200, "")).await?;
-        ensure(read.body.contains(&large), || "cut".to_owned())?;
+        ensure(read.body.contains(&large), || "the secret was truncated".to_owned())?;
         let larger = format!(r#"{{"a":"{}"}}"#, "b".repeat(1100 << 10));
         rows.check(("PUT", "kv/large", &larger, 413, "")).await?;
         check_json_bombs(&mut rows).await
@@ -469,7 +469,7 @@ async fn check_list_consistency(
                 .unwrap_or_default();
             let moving = |key: &&Value| key.as_str().is_some_and(|key| key.starts_with("moving"));
             let found = keys.iter().filter(moving).count();
-            ensure(found == 1 || found == 2, || format!("{found} at once"))?;
+            ensure(found == 1 || found == 2, || format!("one list contained {found} of the writer's keys"))?;
         }
         Ok::<(), String>(())
     };

@@ -25,7 +25,7 @@ pub struct HttpsStub {
 }
 
 impl HttpsStub {
-    /// Listens on a loopback address, with a certificate from `authority`.
+    /// Listens on a loopback address, with a certificate from `ca`.
     pub async fn start(
         authority: &TestCa,
         dir: &Path,

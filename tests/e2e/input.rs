@@ -121,7 +121,7 @@ impl Failures {
 
     fn ensure_empty(self) -> Outcome<()> {
         ensure(self.0.is_empty(), || {
-            format!("{} faults:\n{}", self.0.len(), self.0.join("\n"))
+            format!("{} checks failed:\n{}", self.0.len(), self.0.join("\n"))
         })
     }
 }
@@ -516,7 +516,7 @@ async fn check_create_token_fields(
             },
         ),
         (
-            "an id like ours",
+            "an id with the service token prefix",
             CreateTokenRequest {
                 id: Some("hvs.abcdefgh".into()),
                 ..valid()
@@ -649,8 +649,8 @@ async fn check_invalid_identifiers(
     }
     for (label, increment) in [
         ("negative", -1),
-        ("the least", i64::MIN),
-        ("the greatest", i64::MAX),
+        ("minimum", i64::MIN),
+        ("maximum", i64::MAX),
     ] {
         for (name, text) in [
             ("RenewToken", valid_token.expose()),
@@ -681,7 +681,7 @@ async fn check_invalid_identifiers(
 
 fn invalid_strings() -> Vec<(&'static str, String)> {
     vec![
-        ("nothing", String::new()),
+        ("an empty string", String::new()),
         ("a space", " ".into()),
         ("made up", "hvs.thisTokenWasNeverMadeByAnyone".into()),
         ("too short", "x".into()),
@@ -691,7 +691,7 @@ fn invalid_strings() -> Vec<(&'static str, String)> {
         ("a newline", "hvs.ab\ncd".into()),
         ("Unicode", "hvs.\u{202e}\u{1f600}\u{feff}".into()),
         ("a path", "../../etc/passwd".into()),
-        ("a format", "%s%n%x{{.}}${x}".into()),
+        ("format specifiers", "%s%n%x{{.}}${x}".into()),
     ]
 }
 

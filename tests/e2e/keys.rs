@@ -40,7 +40,7 @@ pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) ->
         let result = client.update_rekey(root, &nonce, share).await;
         let result = result.map_err(text)?;
         if result.complete {
-            ensure(!result.in_doubt, || "in doubt".into())?;
+            ensure(!result.in_doubt, || "the outcome of the rekey is unknown".into())?;
             return Ok(Keys {
                 shares: result.shares,
                 threshold: threshold as usize,
@@ -212,7 +212,7 @@ fn rekey_survives_an_immediate_crash() {
                 };
                 let again = client.update_rekey(target, &started.nonce, last).await;
                 let again = again.map_err(text)?;
-                ensure(again.shares == last_update.shares, || "other shares".into())?;
+                ensure(again.shares == last_update.shares, || "the repeated call returned different shares".into())?;
                 let other = client.update_rekey(target, &started.nonce, first).await;
                 ensure_code("another share", other, Code::FailedPrecondition)?;
             }
@@ -250,14 +250,14 @@ fn new_shares_take_effect_once_verified() {
             .await
             .map_err(text)?;
         let again = client.start_rekey(rekey_request(3, 2, true)).await;
-        ensure_code("a second one", again, Code::FailedPrecondition)?;
+        ensure_code("a second concurrent rekey", again, Code::FailedPrecondition)?;
         let wrong = client.update_rekey(target, "00", &old.shares[0]).await;
         ensure_code("another nonce", wrong, Code::InvalidArgument)?;
         let mut bad = old.shares[0].clone();
         bad[3] ^= 1;
         let submitted = client.update_rekey(target, &started.nonce, &old.shares[1]);
         ensure(!submitted.await.map_err(text)?.complete, || {
-            "complete".into()
+            "one share completed the rekey".into()
         })?;
         let wrong = client.update_rekey(target, &started.nonce, &bad).await;
         ensure_code("a wrong share", wrong, Code::InvalidArgument)?;
@@ -360,11 +360,11 @@ fn root_token_is_generated_through_a_standby() {
         let keys = cluster.keys()?.clone();
         let client = cluster.root_at(standby)?;
         let short = client.start_generate_root("short").await;
-        ensure_code("a short password", short, Code::InvalidArgument)?;
+        ensure_code("a short one-time password", short, Code::InvalidArgument)?;
         let started = client.start_generate_root("").await.map_err(text)?;
         let status = started.status.ok_or("no status")?;
         let again = client.start_generate_root("").await;
-        ensure_code("a second one", again, Code::FailedPrecondition)?;
+        ensure_code("a second concurrent attempt", again, Code::FailedPrecondition)?;
         let actual = client.generate_root_status().await.map_err(text)?;
         ensure(actual.nonce == status.nonce && actual.required == 3, || {
             format!("{actual:?}")
@@ -585,7 +585,7 @@ fn unauthenticated_endpoints_follow_the_listener_setting() {
                     .map_err(text)?,
             );
         }
-        let encoded = last_update.ok_or("nothing")?.encoded_token;
+        let encoded = last_update.ok_or("no share was submitted")?.encoded_token;
         open.node(0)?
             .ensure_accepts(&decode(&encoded, &started.otp)?)
             .await?;

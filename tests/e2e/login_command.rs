@@ -113,7 +113,7 @@ fn userpass_login_works_in_the_cli() {
                 .await
                 .map_err(text)?;
             let unwrapped = root.open_wrapped(Secret::new(info.token)).await;
-            let created = unwrapped.map_err(text)?.auth.ok_or("no token in it")?;
+            let created = unwrapped.map_err(text)?.auth.ok_or("the wrapped response has no token")?;
             ensure(created.accessor == info.wrapped_accessor, || {
                 format!("{created:?}")
             })?;
@@ -121,7 +121,7 @@ fn userpass_login_works_in_the_cli() {
             // The login RPC accepts only login paths, even with a root token.
             for path in ["people/users/ann", "token/create", "none/login/ann", ""] {
                 let rejected = root.login(path, b"{}").await;
-                ensure(rejected.is_err(), || format!("{path} is a login"))?;
+                ensure(rejected.is_err(), || format!("{path} was accepted as a login path"))?;
             }
             let token = Secret::new(response.text("/auth/client_token")?);
             admin.run_ok(&["auth", "tune", "-default-lease-ttl=1h", "people"])?;

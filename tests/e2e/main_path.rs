@@ -80,11 +80,11 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
         renewed
             .lease_duration
             .is_some_and(|left| left.seconds == 7200),
-        || "7200".into(),
+        || "renew-self did not return a TTL of 7200 s".into(),
     )?;
     ensure(
         ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) > 7100,
-        || "renew-self".into(),
+        || "the TTL did not change after renew-self".into(),
     )?;
     elsewhere
         .renew_token(&token, Some(Duration::from_secs(10_000)))
@@ -92,7 +92,7 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
         .map_err(text)?;
     ensure(
         ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) > 9_900,
-        || "renew".into(),
+        || "the TTL did not change after renew".into(),
     )?;
     let by_accessor = root
         .renew_accessor(&accessor, Some(Duration::from_secs(500)))
@@ -102,7 +102,7 @@ async fn check_lifecycle(cluster: &ServerCluster, through: usize, next: usize) -
     })?;
     ensure(
         ttl_seconds(&lookup_on_all_nodes(cluster, &token, &accessor).await?) <= 500,
-        || "renew-accessor".into(),
+        || "the TTL did not change after renew-accessor".into(),
     )?;
 
     // `revoke-orphan` keeps the children, and `revoke` revokes them.

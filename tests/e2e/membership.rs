@@ -145,7 +145,7 @@ fn wiped_node_rejoins_with_a_new_id() {
         cluster.wait_converged().await?;
         let members = cluster.members().await?.members;
         let new = cluster.member(victim).await?.node_id;
-        ensure(new > old, || format!("its id is {new}, was {old}"))?;
+        ensure(new > old, || format!("the node's new ID {new} is not above its old ID {old}"))?;
         ensure(members.len() == 3, || format!("{} members", members.len()))?;
         ensure(members.iter().all(|member| member.node_id != old), || {
             "the old ID is still a member".into()

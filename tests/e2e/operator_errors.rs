@@ -64,7 +64,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
             fails_with(&mut cluster, follower, "is an older copy").await?;
             wait_reported(&cluster, leader, true).await?;
             create_token(&cluster.root_at(leader)?, token_request("still serving")).await?;
-            // A restart does not hide it.
+            // After another restart, the node still detects that it has lost data.
             cluster.launch(follower)?;
             fails_with(&mut cluster, follower, "the Raft log is shorter").await?;
 

@@ -136,8 +136,8 @@ fn conflict_on_an_isolated_leader_fails_promptly() {
             let mut cluster = three_on(scenario, network).await?;
             let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
             let isolated = cluster.wait_active().await?;
-            // A client with several addresses is not queued to wait for an active node, so list
-            // this node twice.
+            // A node does not hold a request until there is an active node if the client has other
+            // addresses to try. List this node twice to get that behaviour.
             let minority = cluster.client_for_nodes(&[isolated, isolated])?;
             let minority = minority.with_token(token.clone()).map_err(text)?;
             let minority = minority.with_retry_window(Duration::ZERO);

@@ -90,7 +90,7 @@ fn dev_server_works_with_the_cli() {
             },
         )
         .await??;
-        wait_until("its token is stored", WAIT_TIMEOUT, async || {
+        wait_until("the dev server has stored its root token", WAIT_TIMEOUT, async || {
             user.run_ok(&["token", "lookup"]).map(drop)
         })
         .await?;
@@ -225,7 +225,7 @@ fn cluster_can_be_operated_with_the_cli() {
         ensure(denied == Some(2), || {
             format!("seal without root: {denied:?}")
         })?;
-        wait_until("it steps down", WAIT_TIMEOUT, async || {
+        wait_until("the active node steps down", WAIT_TIMEOUT, async || {
             admin.run_ok(&["operator", "step-down"]).map(drop)
         })
         .await?;

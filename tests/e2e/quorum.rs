@@ -44,7 +44,7 @@ fn lost_quorum_is_reported_over_every_protocol() {
             ));
             if cluster.wait_active().await? != active {
                 let now = cluster.wait_active().await?;
-                wait_until("the first one leads again", WAIT_TIMEOUT, async || {
+                wait_until("the original leader is active again", WAIT_TIMEOUT, async || {
                     let _ = cluster.root_at(now)?.step_down().await;
                     let leads = cluster.wait_active().await? == active;
                     ensure(leads, || "another node is active".into())
@@ -71,7 +71,7 @@ async fn check_reported_state(cluster: &ServerCluster, index: usize, serves: boo
             };
             ensure(ready == expected, || format!("tenure.ready: {ready:?}"))?;
             let live = node.health("").await.map_err(text)?;
-            ensure(live == Health::Serving, || format!("its process: {live:?}"))?;
+            ensure(live == Health::Serving, || format!("process liveness: {live:?}"))?;
             let mut http = Http::connect(cluster, index, "").await?;
             let response = http.request("GET", "sys/health?standbyok=true", "").await?;
             let code = if serves { 200 } else { 503 };
@@ -154,7 +154,7 @@ fn removed_node_reports_its_removal() {
             }
             let name = cluster.node(removed)?.name.clone();
             let root = cluster.root_at(active)?;
-            wait_until("it is removed", WAIT_TIMEOUT, async || {
+            wait_until("the node is removed", WAIT_TIMEOUT, async || {
                 root.remove_peer(Peer::Name(name.clone())).await
             })
             .await?;
@@ -178,7 +178,7 @@ fn removed_node_reports_its_removal() {
 async fn check_reports_removal(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let node = cluster.node(index)?;
     wait_until(
-        "it knows that it was removed",
+        "the node reports its removal",
         DETECTION_TIMEOUT,
         async || {
             let mut http = Http::connect(cluster, index, "").await?;

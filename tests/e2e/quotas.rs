@@ -81,7 +81,7 @@ fn a_rate_limit_is_by_node_and_address() {
                     let mut other =
                         Http::connect_from(&cluster, OTHER_ADDRESS, index, root.expose()).await?;
                     let count = count_until_limited(&mut other).await?;
-                    ensure(count == rate, || format!("elsewhere at {index}: {count}"))?;
+                    ensure(count == rate, || format!("node {index}, from the other address: {count}"))?;
                     limited_over_grpc(&cluster, index).await?;
                     // Uncovered paths and always-exempt endpoints are not limited.
                     http.request("GET", "auth/token/lookup-self", "")

@@ -41,7 +41,8 @@ pub async fn call_with(
 ) -> Result<Response<Bytes>, Status> {
     let message = message.into();
     match call_once(channel, path, message.clone(), token, metadata.clone()).await {
-        // Like other gRPC libraries, resend a call that met the GOAWAY of a sealed node.
+        // A sealed node closes its connections with GOAWAY. Like other gRPC libraries, resend a
+        // call that failed because of that.
         Err(status) if met_go_away(&status) => {
             call_once(channel, path, message, token, metadata).await
         }
@@ -107,7 +108,7 @@ pub fn details(status: &Status) -> Outcome<(String, String)> {
 /// Returns every method of the public services as `/package.Service/Method`.
 pub fn methods() -> Vec<String> {
     let pool = prost_reflect::DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET);
-    let pool = pool.expect("our descriptors");
+    let pool = pool.expect("failed to decode the file descriptor set");
     let services = pool.services();
     services
         .filter(|service| service.full_name().starts_with("tenure.v1."))

@@ -406,7 +406,7 @@ fn settings_read_back_as_they_were_written() {
                     equal(&mount["config"][name], value)?;
                 }
             }
-            // As Terraform clears a list.
+            // Terraform clears a list by sending one empty string.
             let tune = json!({ "passthrough_request_headers": [""], "force_no_cache": false });
             server
                 .expect(204, "POST", &format!("{path}/cli/tune"), tune)

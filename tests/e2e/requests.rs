@@ -82,8 +82,8 @@ impl Storm {
                 let mut ids = Vec::new();
                 for number in 0..REQUESTS {
                     if number == REQUESTS / 4 {
-                        // Only the test waits at this barrier, so clients reach it in a separate
-                        // task.
+                        // Clients must not block at this barrier, which only signals the test. They
+                        // wait for it in a separate task.
                         let in_progress = Arc::clone(&in_progress);
                         tokio::spawn(async move { in_progress.wait().await });
                     }

@@ -291,7 +291,7 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> Outcome<(usiz
                 .find(|line| line.contains("transferring leadership to="))?;
             parse_target(line)
         });
-        found.ok_or("no line about it in the log")
+        found.ok_or("the log does not mention a transfer")
     })
     .await?;
     let victim = ids.iter().position(|id| *id == target);

@@ -60,7 +60,7 @@ fn secrets_through_every_node() {
             ensure_reason(write(&next, &versioned, body).await, "CAS_MISMATCH")?;
             for index in 0..3 {
                 let node = cluster.root_at(index)?;
-                ensure(read(&node, &path).await? == data, || "other bytes".into())?;
+                ensure(read(&node, &path).await? == data, || "the secret read back differs".into())?;
                 let actual = read(&node, &versioned).await?;
                 ensure(actual.contains(r#""data":{"k":"v"}"#), || actual)?;
                 let listed = node.list(&one, 0, "").await.map_err(text)?;
@@ -72,7 +72,7 @@ fn secrets_through_every_node() {
             next.remount(&one, &moved).await.map_err(text)?;
             ensure_reason(root.read(&path, b"").await, "MOUNT_NOT_FOUND")?;
             let now = read(&root, &format!("{moved}/a/b")).await?;
-            ensure(now == data, || "other bytes after the move".into())?;
+            ensure(now == data, || "the secret differs after the remount".into())?;
             next.unmount(&moved).await.map_err(text)?;
             mount(&root, &moved, "kv").await?;
             let gone = next.read(&format!("{moved}/a/b"), b"").await;
@@ -98,7 +98,7 @@ fn cubbyhole_is_private_and_deleted_with_its_token() {
         for index in 0..3 {
             let owner = cluster.node(index)?.client_with_token(&token);
             ensure(read(&owner, "cubbyhole/a").await? == r#"{"k":"v"}"#, || {
-                "other data".into()
+                "the secret read back differs".into()
             })?;
             let non_owner = cluster.node(index)?.client_with_token(&other);
             for client in [non_owner, cluster.root_at(index)?] {
@@ -139,7 +139,7 @@ fn a_change_of_leader_keeps_mounts_and_secrets() {
                 ensure(data.contains(&format!(r#"{{"n":{index}}}"#)), || data)?;
             }
             let listed = root.list("kv/metadata/", 2, "").await.map_err(text)?;
-            ensure(!listed.next_page_token.is_empty(), || "one page".into())?;
+            ensure(!listed.next_page_token.is_empty(), || "the list has only one page".into())?;
             let rest = root.list("kv/metadata/", 2, &listed.next_page_token).await;
             let rest = rest.map_err(text)?.keys.len();
             ensure(rest + listed.keys.len() == 3, || {
@@ -240,7 +240,7 @@ fn invalid_input_is_rejected() {
         ensure_reason(write(&root, "kv/a", &huge).await, "TOO_LARGE")?;
         let large = format!(r#"{{"k":"{}"}}"#, "x".repeat(1_000_000));
         write(&root, "kv/large", &large).await.map_err(text)?;
-        ensure(read(&root, "kv/large").await? == large, || "cut".into())?;
+        ensure(read(&root, "kv/large").await? == large, || "the secret was truncated".into())?;
         ensure_reason(root.read("kv/a", b"").await, "SECRET_NOT_FOUND")?;
         for (path, kind, reason) in [
             ("kv", "kv", "MOUNT_PATH_IN_USE"),

@@ -101,7 +101,7 @@ fn a_running_node_is_sent_a_snapshot() {
             ledger.verify(&cluster, &[lagging]).await?;
             family.check_revocations(&cluster, lagging).await?;
             // The node can also become the leader with the installed state.
-            wait_until("it is active", WAIT_TIMEOUT, async || {
+            wait_until("the formerly lagging node is active", WAIT_TIMEOUT, async || {
                 let active = cluster.wait_active().await?;
                 if active != lagging {
                     let _ = cluster.root_at(active)?.step_down().await;
@@ -144,7 +144,7 @@ impl TokenFamily {
         }
         let [parent, child, lone_parent, orphan] = tokens
             .try_into()
-            .map_err(|_| "two parents and their children".to_owned())?;
+            .map_err(|_| "expected two parents and their children".to_owned())?;
         Ok(Self {
             parent,
             child,

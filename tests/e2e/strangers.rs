@@ -186,7 +186,7 @@ fn duplicate_name_does_not_evict_a_live_member() {
 
             cluster.node_mut(victim)?.kill();
             cluster.unseal(copy).await?;
-            wait_until("it replaces the dead one", WAIT_TIMEOUT, async || {
+            wait_until("the new node replaces the dead one", WAIT_TIMEOUT, async || {
                 let members = cluster.members().await?.members;
                 let is_gone = members
                     .iter()

@@ -28,8 +28,8 @@ struct Pair {
     absent: Bytes,
 }
 
-/// G19. Fails if, for example, an unauthorized write checks whether its path exists before it is
-/// denied.
+/// Checks guarantee G19 in GUARANTEES.md. Fails if, for example, an unauthorized write checks
+/// whether its path exists before it is denied.
 #[test]
 fn timing_does_not_reveal_existence() {
     run(

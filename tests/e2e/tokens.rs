@@ -51,7 +51,7 @@ fn batch_token_lifecycle_on_every_node() {
             let (parent, _) = create_token(&root, token_request("parent")).await?;
             let maker = cluster.node(index)?.client_with_token(&parent);
             let (child, accessor) = create_token(&maker, batch("child")).await?;
-            ensure(accessor.is_empty(), || "it has an accessor".into())?;
+            ensure(accessor.is_empty(), || "the batch token has an accessor".into())?;
             let orphan = CreateTokenRequest {
                 orphan: true,
                 ..batch("orphan")
@@ -94,7 +94,7 @@ fn batch_token_lifecycle_on_every_node() {
             check_on_all_nodes(&cluster, &orphan, true).await?;
             for node in ALL {
                 let lookup = cluster.root_at(node)?.lookup_lease(&lease.lease_id).await;
-                ensure_error("its lease", Code::NotFound, "LEASE_NOT_FOUND", lookup)?;
+                ensure_error("the batch token's lease", Code::NotFound, "LEASE_NOT_FOUND", lookup)?;
             }
         }
         // A batch token is not stored, but survives a restart of every node.
@@ -294,7 +294,7 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             at(index)?.delete_token_role(&name).await.map_err(text)?;
             let renewed = client.renew_self(None).await;
             ensure_error(
-                "without its role",
+                "renewal after the role was deleted",
                 Code::FailedPrecondition,
                 "NO_SUCH_ROLE",
                 renewed,
@@ -302,7 +302,7 @@ fn roles_lists_and_tuning_are_the_same_on_every_node() {
             let lease = &leases[0].lease_id;
             let renewed = at(index + 2)?.renew_lease(lease, None).await;
             ensure_error(
-                "its lease",
+                "renewal of the token's lease",
                 Code::FailedPrecondition,
                 "LEASE_OF_TOKEN",
                 renewed,

@@ -27,8 +27,9 @@ fn calls_wait_for_the_next_active_node() {
             let through = others(active);
             let mut clients = connect_clients(&cluster, &through).await?;
             cluster.node_mut(active)?.kill();
-            // The calls start after the kill, so none can have an unknown outcome. A round trip
-            // lets each standby see first that its connection to the dead node was closed.
+            // The calls start after the kill, so none can have an unknown outcome. First make a
+            // status call to each standby, which gives it time to notice that its connection to the
+            // dead node was closed.
             for index in through {
                 cluster.node(index)?.status().await.map_err(text)?;
             }
@@ -67,7 +68,7 @@ async fn mount(cluster: &ServerCluster) -> Outcome<()> {
         .await?
         .must_be(204)?;
     // The mount's upgrade may take a moment.
-    wait_until("the mount takes a write", WAIT_TIMEOUT, async || {
+    wait_until("the mount accepts a write", WAIT_TIMEOUT, async || {
         let response = http
             .request("POST", "kept/data/first", r#"{"data": {}}"#)
             .await?;

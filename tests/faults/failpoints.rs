@@ -74,6 +74,7 @@ fn wait_for_crash(
     );
 }
 
+/// Makes a node crash at `failpoint`, after passing it `skip` times.
 fn arm(cluster: &Cluster, index: usize, failpoint: &str, skip: u64) {
     let actions = format!("{skip}*off->panic");
     // The node may die before it responds.

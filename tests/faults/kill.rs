@@ -157,7 +157,7 @@ fn leadership_transfer_under_load() {
         let leader = cluster.wait_active();
         let before = cluster.nodes[leader].status().unwrap();
         let started = Instant::now();
-        let target = tenure_tests::eventually("hand-over", WAIT_TIMEOUT, || {
+        let target = tenure_tests::eventually("a leadership transfer", WAIT_TIMEOUT, || {
             cluster.nodes[leader].call("transfer")
         });
         load.wait_acked(20, WAIT_TIMEOUT);

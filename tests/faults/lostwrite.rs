@@ -177,7 +177,7 @@ fn a_file_survives_as_it_was_last_synced() {
     cut_power(&root, &mirror, None).unwrap();
     assert!(
         fs::read(root.join("file")).unwrap() == expected,
-        "not what was synced"
+        "the file differs from its last synced content"
     );
 }
 

@@ -183,7 +183,7 @@ fn removed_node_cannot_read_or_disrupt() {
     let victim = (leader + 1) % 4;
     let id = cluster.nodes[victim].status().unwrap().id;
     cluster.nodes[leader].call(&format!("remove {id}")).unwrap();
-    eventually("it is gone", WAIT_TIMEOUT, || {
+    eventually("the node is no longer a member", WAIT_TIMEOUT, || {
         let status = cluster.nodes[leader]
             .status()
             .map_err(|error| error.to_string())?;
@@ -199,11 +199,11 @@ fn removed_node_cannot_read_or_disrupt() {
         "the removed node stops serving reads",
         WAIT_TIMEOUT,
         || match cluster.nodes[victim].call("getri k/removed/0/0") {
-            Ok(response) => Err(format!("it read {response}")),
+            Ok(response) => Err(format!("the removed node served a read: {response}")),
             Err(_) => Ok(()),
         },
     );
-    // By now it would have started an election if it could.
+    // Leave enough time for the removed node to start an election, if it could.
     load.wait_acked(500, WAIT_TIMEOUT);
     std::thread::sleep(Duration::from_secs(2));
     let status = cluster.nodes[leader].status().unwrap();
@@ -228,7 +228,7 @@ fn removed_node_id_is_not_reused() {
     cluster.join_with(index, &token).unwrap();
     cluster.wait_voters(4);
     let old = cluster.nodes[index].status().unwrap().id;
-    eventually("it is removed", WAIT_TIMEOUT, || {
+    eventually("the node is removed", WAIT_TIMEOUT, || {
         let active = cluster.wait_active();
         cluster.nodes[active].call(&format!("remove {old}"))
     });
@@ -242,7 +242,7 @@ fn removed_node_id_is_not_reused() {
             fs::remove_file(path).unwrap();
         }
     }
-    assert_eq!(cluster.restart(index).id, 0, "it has no id any more");
+    assert_eq!(cluster.restart(index).id, 0, "the wiped node still has an ID");
     let error = cluster.join_with(index, &token).unwrap_err();
     assert!(
         format!("{error:?}").contains("the cluster rejected the join"),
@@ -251,7 +251,7 @@ fn removed_node_id_is_not_reused() {
     cluster.join(index);
     cluster.wait_voters(4);
     let new = cluster.nodes[index].status().unwrap().id;
-    assert!(new > old, "it was {old} and is {new}");
+    assert!(new > old, "the new ID {new} is not above the old ID {old}");
 }
 
 /// A non-member has its own certificate and knows the cluster ID. Every peer RPC rejects it,

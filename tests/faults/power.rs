@@ -83,8 +83,8 @@ fn power_cut_of_all_nodes() {
     power_cuts("power_cut_of_all_nodes", 3, 8 * scale());
 }
 
-/// As a control, syncs of the log and its marker are ignored. The check must detect the lost
-/// writes.
+/// As a control, syncs of the log and of its marker file, which records the last durable index, are
+/// ignored. The check must detect the lost writes.
 #[test]
 fn ignored_syncs_are_detected() {
     let scenario = Scenario::new("ignored_syncs_are_detected");
@@ -108,8 +108,8 @@ fn ignored_syncs_are_detected() {
     scenario.log(format!("found: {found}"));
 }
 
-/// Syncs of the log are ignored, but not those of the marker. The node detects that its log is too
-/// short, and refuses to start.
+/// Syncs of the log are ignored, but not those of the marker file. The node detects that its log
+/// ends before the index in the marker, and refuses to start.
 #[test]
 fn lost_log_syncs_prevent_startup() {
     let scenario = Scenario::new("lost_log_syncs_prevent_startup");
@@ -179,7 +179,7 @@ fn refuses_to_start(cluster: &mut Cluster, index: usize) {
     let exit = cluster
         .process(index)
         .wait_exit(WAIT_TIMEOUT)
-        .expect("it must not run on a shorter log");
+        .expect("the node must not run with a truncated log");
     assert_eq!(exit.code(), Some(3), "{}", cluster.nodes[index].log_tail());
     let log = eventually("the error is logged", WAIT_TIMEOUT, || {
         let log = cluster.nodes[index].log();

@@ -9,7 +9,7 @@ use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::{Cluster, ClusterOptions, Scenario, eventually};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
-/// Failpoints that swapping in a restored state passes.
+/// The failpoints that a node passes while it replaces its state with the restored one.
 const SWAP: &[&str] = &[
     "swap::before",
     "swap::tables",

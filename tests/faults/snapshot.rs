@@ -17,7 +17,8 @@ fn unstarted(scenario: &Scenario, nodes: usize) -> Cluster {
     Cluster::unstarted(scenario, options)
 }
 
-/// Writes entries and takes snapshots until the active node has purged its log well past `below`.
+/// Writes entries and takes snapshots until the active node has purged its log well past the index
+/// `below`.
 fn wait_purged(cluster: &Cluster, below: u64) {
     let active = cluster.wait_active();
     eventually(
@@ -87,7 +88,7 @@ fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> Exit
         let environment = &mut cluster.nodes[victim].environment;
         environment.insert("FAILPOINTS".into(), failpoints.clone());
         cluster.spawn(victim);
-        let exit = eventually("it dies, or catches up by the log", WAIT_TIMEOUT, || {
+        let exit = eventually("the follower dies, or catches up from the log", WAIT_TIMEOUT, || {
             if let Some(exit) = cluster.process(victim).exited() {
                 return Ok(Some(exit));
             }
@@ -101,10 +102,11 @@ fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> Exit
             return exit;
         }
     }
-    panic!("{failpoint}: it was never sent a snapshot");
+    panic!("{failpoint}: the follower was never sent a snapshot");
 }
 
-/// A lagging follower is killed just before and just after it swaps in a snapshot.
+/// A lagging follower is killed just before and just after it replaces its state with a received
+/// snapshot.
 #[test]
 fn killed_while_a_snapshot_is_installed() {
     let scenario = Scenario::new("killed_while_a_snapshot_is_installed");
@@ -122,8 +124,8 @@ fn killed_while_a_snapshot_is_installed() {
             let leader = cluster.wait_active();
             let victim = (leader + 1) % 3;
             load.wait_acked(20, WAIT_TIMEOUT);
-            // Give it an older snapshot of its own, which the installed one must replace.
-            let before = eventually("a snapshot of its own", WAIT_TIMEOUT, || {
+            // Give the follower an older snapshot of its own, which the installed one must replace.
+            let before = eventually("the follower has built a snapshot", WAIT_TIMEOUT, || {
                 let _ = cluster.nodes[victim].call("snapshot");
                 let status = cluster.nodes[victim]
                     .status()
@@ -155,7 +157,7 @@ fn killed_while_a_snapshot_is_installed() {
             ));
         }
     }
-    // Also kill it at random times, without a failpoint.
+    // Also kill a lagging follower at random times, without a failpoint.
     for _ in 0..2 * scale() {
         let victim = (cluster.wait_active() + 1) % 3;
         let before = cluster.nodes[victim].status().unwrap();

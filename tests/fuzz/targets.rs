@@ -44,7 +44,7 @@ pub fn policy_text(bytes: &[u8]) {
         let again = policy::parse(&formatted).ok();
         assert!(
             again.is_some_and(|again| again == parsed),
-            "formatting changed it"
+            "formatting changed the policy"
         );
         assert!(policy::fmt(&formatted).is_ok_and(|twice| twice == formatted));
     }

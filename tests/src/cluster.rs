@@ -288,7 +288,8 @@ impl Cluster {
             .expect("the node has no process: it was not started")
     }
 
-    /// Simulates power loss: kills all nodes and discards their unsynced data.
+    /// Simulates power loss: kills all nodes and discards their unsynced data. With `torn_writes`,
+    /// each file keeps a random prefix of its unsynced data.
     pub fn cut_power(&mut self, mut torn: Option<&mut Random>) -> LostData {
         self.kill_all();
         let mut lost = LostData::default();
@@ -354,7 +355,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until a node other than `not` is active.
+    /// Waits until a node other than `excluded` is active.
     pub fn wait_other_active(&self, not: usize) -> usize {
         eventually("another active node", WAIT_TIMEOUT, || {
             self.active()

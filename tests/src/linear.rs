@@ -53,6 +53,7 @@ fn prune(history: &[Operation]) -> Vec<Operation> {
     history.iter().filter(matters).copied().collect()
 }
 
+/// Marks the end of the event list.
 const END: usize = usize::MAX;
 
 struct Event {
@@ -66,9 +67,13 @@ struct Search<'a> {
     history: &'a [Operation],
     /// Calls and returns in time order, as a linked list. The first element is a sentinel.
     events: Vec<Event>,
+    /// The index in `events` of each operation's call.
     calls: Vec<usize>,
+    /// The index in `events` of each operation's return, or `END` if it never returned.
     returns: Vec<usize>,
+    /// The number of completed operations that are not linearized yet.
     unplaced: usize,
+    /// A bit set of the operations that are linearized.
     placed: Vec<u64>,
 }
 
@@ -192,6 +197,7 @@ impl<'a> Search<'a> {
     }
 }
 
+/// Returns the register's value after `action`, or `None` if `action` is impossible with `value`.
 fn step(value: Option<u64>, action: Action) -> Option<Option<u64>> {
     match action {
         Action::Read(seen) => (seen == value).then_some(value),

@@ -220,7 +220,7 @@ impl Postgres {
         Ok(names.lines().map(str::to_owned).collect())
     }
 
-    /// Pauses (`stop`) or resumes the backend process with this PID.
+    /// Pauses or resumes the backend process with this PID.
     pub fn signal(&self, pid: &str, stop: bool) -> Outcome<()> {
         let pid = pid.parse().ok().and_then(Pid::from_raw);
         let signal = match stop {

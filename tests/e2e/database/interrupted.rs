@@ -258,7 +258,7 @@ fn interrupted_revocation_is_finished_after_failover() {
             let meanwhile = async {
                 let mut http = fail_over(&mut cluster).await?;
                 ensure(!database.can_log_in(&user.name, &user.password), || {
-                    "it can still log in".into()
+                    "the user can still log in".into()
                 })?;
                 let response = http
                     .request("POST", "sys/leases/lookup", &lease.to_string())

@@ -30,7 +30,7 @@ fn user_exists_as_long_as_its_lease() {
                 format!("{response:?}")
             })?;
             ensure(database.can_log_in(&user.name, &user.password), || {
-                "it can't log in".into()
+                "the user cannot log in".into()
             })?;
             ensure(!database.log().contains(&user.password), || {
                 "the database log contains the password".into()
@@ -67,7 +67,7 @@ fn user_exists_as_long_as_its_lease() {
                 "the database rejects the user",
                 DB_TIMEOUT,
                 async || match database.can_log_in(&user.name, &user.password) {
-                    true => Err("it can log in"),
+                    true => Err("the user can still log in"),
                     false => Ok(()),
                 },
             )
@@ -99,7 +99,7 @@ fn user_exists_as_long_as_its_lease() {
             http.request("POST", "sys/leases/revoke", &revoke)
                 .await?
                 .must_be(204)?;
-            ensure(database.users()?.is_empty(), || "it is still there".into())?;
+            ensure(database.users()?.is_empty(), || "the user still exists".into())?;
             for _ in 0..3 {
                 http.request("GET", "db/creds/app", "")
                     .await?

@@ -1,10 +1,12 @@
-//! Database users after a restore, while expiration is held and after it resumes.
+//! Database users after a snapshot restore, which pauses lease expiration until an operator resumes
+//! it.
 
 use super::*;
 use crate::backup::{restore, save};
 use crate::run;
 
-/// A user created after the snapshot has Tenure's marker but no lease, and must be dropped.
+/// A user created after the snapshot is marked in PostgreSQL as created by Tenure, but has no lease
+/// after the restore, so it must be dropped.
 #[test]
 fn users_missing_from_the_snapshot_are_dropped() {
     run(
@@ -27,10 +29,10 @@ fn users_missing_from_the_snapshot_are_dropped() {
             cluster.wait_active().await?;
             // Nothing is dropped until an operator resumes expiration.
             tokio::time::sleep(Duration::from_secs(5)).await;
-            ensure(database.users()?.len() == 2, || "one is gone".into())?;
+            ensure(database.users()?.len() == 2, || "a user was dropped too early".into())?;
             root.resume_expiration().await.map_err(text)?;
             wait_until(
-                "the other one is gone",
+                "the user created after the snapshot is dropped",
                 DB_TIMEOUT,
                 async || match database.users()? {
                     users if users == [known.name.as_str()] => Ok(()),
@@ -42,7 +44,7 @@ fn users_missing_from_the_snapshot_are_dropped() {
     );
 }
 
-/// Fails if the expiration hold also blocks the cleanup after a revocation.
+/// Fails if pausing expiration also blocks the cleanup after a revocation.
 #[test]
 fn revocations_drop_users_while_expiration_is_held() {
     run(
@@ -90,7 +92,7 @@ fn revocations_drop_users_while_expiration_is_held() {
             })
             .await?;
             ensure(database.users()? == [user.name], || {
-                "the user was dropped during the hold".into()
+                "the user was dropped while expiration was paused".into()
             })?;
             client.revoke_lease(&user.lease).await.map_err(text)?;
             ensure(database.users()?.is_empty(), || {

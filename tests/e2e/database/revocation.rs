@@ -93,7 +93,7 @@ fn a_user_is_locked_out_while_a_superuser_holds_the_lock() {
                     wait_until("the user is locked out", DB_TIMEOUT, async || {
                         let is_open = database.sql(&count_sessions(&user))? != "0";
                         let has_access = is_open || database.can_log_in(&user.name, &user.password);
-                        ensure(!has_access, || "it has access".into())
+                        ensure(!has_access, || "the user still has access".into())
                     })
                     .await?;
                     database.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'postgres'")

@@ -161,7 +161,7 @@ fn static_role_password_rotates_periodically() {
                 let response = http.request("GET", "db/static-creds/report", "").await?;
                 let response = response.must_be(200)?.text("/data/password")?;
                 ensure(database.can_log_in("report", &response), || {
-                    "it is rejected".into()
+                    "the returned password is rejected".into()
                 })?;
                 Ok::<_, String>(response)
             })
@@ -169,7 +169,7 @@ fn static_role_password_rotates_periodically() {
             ensure(response == pending_password, || {
                 "a different password was set".into()
             })?;
-            wait_until("it is changed again", DB_TIMEOUT, async || {
+            wait_until("the password is rotated again", DB_TIMEOUT, async || {
                 let response = http.request("GET", "db/static-creds/report", "").await?;
                 let response = response.must_be(200)?.text("/data/password")?;
                 ensure(response != pending_password, || "not yet".into())

@@ -33,7 +33,7 @@ fn stuck_revocation_does_not_block_others() {
             })
             .await?;
             ensure(!database.can_log_in(&stuck.name, &stuck.password), || {
-                "it can log in".into()
+                "the stuck user can log in".into()
             })?;
             // New users can be created, and the stuck one is revoked once that is possible.
             wait_until("users are created", DB_TIMEOUT, async || {
@@ -54,9 +54,9 @@ fn unusual_statements_leave_no_user() {
         "database::stubborn::unusual_statements_leave",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-            // The admin cannot take over a user that is its own member until that membership is
-            // revoked. From PostgreSQL 16 on, the admin is a member of the users it creates, so
-            // they cannot be its members.
+            // The new user is made a member of the admin role. The admin cannot take over such a
+            // user until that membership is revoked. From PostgreSQL 16 on, the admin is a member
+            // of the users it creates, so they cannot also be members of the admin role.
             let member = match database.needs_admin_option()? {
                 true => CREATION.to_owned(),
                 false => format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\""),
@@ -74,13 +74,13 @@ fn unusual_statements_leave_no_user() {
                 "SELECT 'in' FROM pg_stat_activity WHERE usename = '{}'",
                 user.name
             );
-            wait_until("it is logged in", DB_TIMEOUT, async || {
+            wait_until("the user is logged in", DB_TIMEOUT, async || {
                 let found = database.sql(&sessions)?;
                 ensure(found.contains("in"), || "not yet".into())
             })
             .await?;
             http.request("POST", PREFIX, "").await?.must_be(204)?;
-            ensure(database.users()?.is_empty(), || "it is still there".into())?;
+            ensure(database.users()?.is_empty(), || "the user still exists".into())?;
             let exit = wait_until("the session is terminated", DB_TIMEOUT, async || {
                 session
                     .try_wait()
@@ -92,8 +92,9 @@ fn unusual_statements_leave_no_user() {
             })?;
             scenario.log("a member of the admin role was dropped");
 
-            // While users exist, the connection's URL can change only with `same_database`. Users
-            // belong to the whole server.
+            // While users exist, the connection's URL can change only with `same_database`.
+            // PostgreSQL users are shared by all databases of an instance, so they can still be
+            // revoked.
             http.request("GET", "db/creds/app", "")
                 .await?
                 .must_be(200)?;

@@ -277,7 +277,8 @@ impl Client {
     }
 }
 
-/// Connects with Ethernet's segment size. With loopback's, the kernel would buffer whole responses.
+/// Connects with Ethernet's TCP segment size. With the larger segment size of loopback, the kernel
+/// would buffer whole responses.
 pub async fn connect(source: IpAddr, server: SocketAddr) -> Outcome<TcpStream> {
     let socket = TcpSocket::new_v4().map_err(text)?;
     socket2::SockRef::from(&socket)

@@ -33,7 +33,8 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
         let (source, before) = (node.new_address(), node.metric(SHED).await?);
         let client = node.client_at(protocol, source, WINDOW);
         let mut pending = Vec::new();
-        // Requests are added until one is rejected. The rest of the budget is then below SIZE.
+        // Requests are added until one is rejected. Less than `SIZE` bytes of the budget are then
+        // left.
         wait_until("a request is rejected", WAIT_TIMEOUT, async || {
             if pending.len() <= limit / SIZE {
                 pending.push(start_all(std::slice::from_ref(&client), &stalled, 1));
@@ -49,7 +50,8 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
             "a compressed request counts with its real size",
             WAIT_TIMEOUT,
             async || {
-                // Requests that were rejected together have left a gap.
+                // Several requests may have been rejected at once, which frees part of the budget.
+                // Fill it again.
                 pending.push(start_all(std::slice::from_ref(&client), &stalled, 1));
                 probe.expect_overloaded(&large).await
             },
@@ -57,7 +59,8 @@ pub async fn request_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
         .await?;
         client.expect_ok(&lookup_self()).await?;
         node.serves_others(protocol, &large).await?;
-        // A request that is rejected late would be counted for the next protocol.
+        // Wait until all requests are gone. Otherwise a late rejection would be counted for the
+        // next protocol.
         drop(pending);
         node.wait_for_metric(INFLIGHT, 0).await?;
     }
@@ -111,7 +114,8 @@ pub async fn response_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
         ..ReadRequest::default()
     };
     let read = Call::grpc(&read).get(PATH);
-    // All protocols fill one budget together, so the count is too high if any of them is not charged.
+    // All protocols share one budget and fill it together. If the responses of any protocol were
+    // not counted, the limit would not be reached.
     let source = node.new_address();
     let clients = Protocol::ALL.map(|protocol| node.client_at(protocol, source, 1));
     let mut unread = Vec::new();
@@ -123,7 +127,7 @@ pub async fn response_bytes(node: &mut Node, limit: usize) -> Outcome<()> {
         client.expect_ok(&lookup_self()).await?;
         node.new_client(client.protocol).expect_ok(&read).await?;
     }
-    // Each protocol releases its charge when the client abandons a response.
+    // With each protocol, abandoning a response returns its bytes to the budget.
     for (index, client) in clients.iter().enumerate() {
         let reader = async || client.expect_ok(&read).await;
         unread.swap_remove(index);

@@ -1,5 +1,5 @@
-//! One test for each row of `docs/limits.md`, on a node with the memory of the shipped pods. Each
-//! test reads its limit from the page, and reaches it as one client.
+//! One test for each row of `docs/limits.md`, on a node limited to the memory of the pods in
+//! `deploy/`. Each test reads its limit from that page, and reaches the limit from a single client.
 
 mod client;
 mod memory;

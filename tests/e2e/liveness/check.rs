@@ -11,12 +11,13 @@ use tenure_tests::{Process, Scenario};
 
 use crate::{ALL, create_token, ensure, seconds, start, text, token_request};
 
-/// How long a healthy majority may take to serve. The guarantee is five seconds, which a test that
-/// runs alone checks. The rest is for other tests on the same cores.
+/// How long a healthy majority may take to serve. The guarantee is five seconds, which a separate
+/// test checks on an idle machine. The extra time allows for other tests that share the cores.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(20);
 /// Longer than any read lease or election timeout.
 const IDLE_PERIOD: Duration = Duration::from_secs(4);
-/// Shorter than the interval between renewals, which would confirm the leader like any write.
+/// Shorter than the interval between lease renewals. A renewal is a write, so it would confirm the
+/// leader and hide a read that is stuck.
 const IDLE_READ_WITHIN: Duration = Duration::from_secs(5);
 /// TTL of the token and the lease that a client keeps renewing.
 const TTL_SECONDS: i64 = 20;
@@ -25,7 +26,7 @@ const TTL_SECONDS: i64 = 20;
 pub struct Checker<'a> {
     pub scenario: &'a Scenario,
     pub cluster: ServerCluster,
-    /// When a node first served during the latest call of [`Self::serves`].
+    /// When a node first served during the latest call of [`Self::check_serves`].
     pub first_served: Instant,
     traffic: Traffic,
     token: Secret,

@@ -169,7 +169,8 @@ async fn serve_elect_and_catch_up(
     checker.serves(&[leader], SMALL_BYTES).await
 }
 
-/// Returns when the target of the transfer died.
+/// Kills the target of a leadership transfer during the transfer, and checks that the leader serves
+/// again. Returns the time of the kill.
 async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<Instant> {
     let ([dead, sealed], cluster) = (others(leader), &mut checker.cluster);
     cluster.restart(sealed).await?;

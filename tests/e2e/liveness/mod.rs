@@ -108,7 +108,7 @@ fn a_single_node_reports_its_hung_disk() {
             || text(&error),
         )?;
         has_problem(&cluster, 0, "disk_stalled").await?;
-        // It recovers, and it also becomes active again after a restart on a slow disk.
+        // The node recovers, and it also becomes active again after a restart on a slow disk.
         cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
         cluster.wait_writable(WAIT_TIMEOUT).await?;
         cluster.restart(0).await?;
@@ -149,7 +149,8 @@ fn a_forwarded_write_fails_when_its_leader_is_replaced() {
     });
 }
 
-/// A read once began again whenever a revocation was applied during its round trip to the leader.
+/// Regression test: a standby must not restart a read whenever it applies a revocation during the
+/// read's round trip to the leader.
 #[test]
 fn a_distant_standby_reads_beside_revocations() {
     run("liveness::a_distant_standby", async |scenario| {

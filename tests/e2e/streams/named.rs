@@ -122,14 +122,14 @@ fn revocations_of_named_tokens_are_reported() {
 
             let named = [&gone, &one, &two, &blind, &child];
             let mut watch = client_at(&opener, 0)?.watch(watch_request_for(&named));
-            let (_, first) = read_until(&mut watch, "the beginning", |_| true).await?;
+            let (_, first) = read_until(&mut watch, "the first message", |_| true).await?;
             let expected = [
                 (0, "INVALID_TOKEN".to_owned()),
                 (3, "PERMISSION_DENIED".to_owned()),
             ];
             ensure(first == expected, || format!("{first:?}"))?;
 
-            // The opener's own leases are not reported.
+            // The leases of the token that opened the stream are not reported.
             root.revoke_lease(&leases[3]).await.map_err(text)?;
             cluster
                 .root_at((index + 1) % 3)?
@@ -293,7 +293,7 @@ fn keep_alive_acts_for_named_tokens() {
             let rejection = open_watch(many).await.err();
             ensure(
                 rejection.is_some_and(|error| error.contains("at most 1000")),
-                || "a watch of 1,001 tokens".into(),
+                || "a watch of 1,001 tokens was not rejected".into(),
             )?;
         }
         Ok(())

@@ -136,7 +136,7 @@ fn renewer_reports_status_changes() {
             );
             for id in [&valid, &revoked] {
                 renewer.add_lease(id, None).map_err(text)?;
-                wait_for_event(&renewer, "it is renewed", |valid, event| {
+                wait_for_event(&renewer, "the lease is renewed", |valid, event| {
                     let renewed = matches!(event, RenewalEvent::Renewed { .. });
                     (renewed && *valid == Renewable::Lease(id.clone())).then_some(())
                 })
@@ -155,7 +155,7 @@ fn renewer_reports_status_changes() {
             root.revoke_token(&token).await.map_err(text)?;
             let mut all = Vec::new();
             for _ in 0..2 {
-                all.push(wait_for_event(&renewer, "all go with the token", gone).await?);
+                all.push(wait_for_event(&renewer, "the token and its lease are gone", gone).await?);
             }
             all.sort();
             let reason = "INVALID_TOKEN".to_owned();
@@ -175,7 +175,7 @@ fn renewer_reports_status_changes() {
                 .client_with_token(&token)
                 .renewer()
                 .and_token(None);
-            let left = wait_for_event(&renewer, "the maximum", |_, event| match event {
+            let left = wait_for_event(&renewer, "the max TTL is reached", |_, event| match event {
                 RenewalEvent::ReachedMax { ends_at } => {
                     Some(ends_at.saturating_duration_since(std::time::Instant::now()))
                 }

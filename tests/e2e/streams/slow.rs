@@ -42,7 +42,7 @@ async fn read(
                 *last_revision = message.revision;
                 seen.extend(message.events);
             }
-            None => return Err(Status::unknown("no reason")),
+            None => return Err(Status::unknown("the stream ended without an error")),
         }
     }
     Ok(())

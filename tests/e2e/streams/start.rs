@@ -37,7 +37,8 @@ fn compacted_watch_restarts_from_a_list() {
                 summaries(&again) == [format!("granted {old_lease}")],
                 || format!("{again:?}"),
             )?;
-            // A range of events is closed after a minute, and deleted an hour later.
+            // Events are deleted in batches. A batch is closed after a minute and deleted an hour
+            // later, so the clock must advance twice.
             for shift in [MINUTES_2, MINUTES_2 + HOURS_2] {
                 if shift == MINUTES_2 {
                     // Running nodes accept a clock jump only after it has persisted for a while.
@@ -101,7 +102,7 @@ fn compacted_watch_restarts_from_a_list() {
             let zero = watch(&root, "start", Some(0)).next().await.err();
             ensure(
                 zero.is_some_and(|error| error.code() == Code::InvalidArgument),
-                || "revision 0".into(),
+                || "start revision 0 was not rejected".into(),
             )
         },
     );

@@ -56,7 +56,8 @@ fn load_records(fixture: &Fixture) -> MemoryStore {
     store
 }
 
-/// The fixtures with a seal provider are left to `stored_data`, which reads their few records.
+/// Skips the fixtures that use a seal provider. They have few records, which the tests in
+/// `stored_data` read.
 #[test]
 fn every_record_of_every_release_decodes() {
     for fixture in Fixture::all() {

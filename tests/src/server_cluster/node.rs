@@ -275,7 +275,7 @@ impl ServerNode {
             .await
     }
 
-    /// Waits until `service` reports the `wanted` health.
+    /// Waits until `service` reports the `expected` health.
     pub async fn wait_health(&self, service: &str, expected: Health) -> Outcome<()> {
         let label = format!("{}: health {service:?} is {expected:?}", self.name);
         wait_until(&label, WAIT_TIMEOUT, async || {

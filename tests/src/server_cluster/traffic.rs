@@ -67,7 +67,8 @@ impl TokenLedger {
     }
 }
 
-// Cannot use `until`, because the future of a borrowing `async` closure is not known to be `Send`.
+// Checks that a node accepts or rejects `token`, as `valid` requires. This cannot use `wait_until`,
+// because the future of a borrowing `async` closure is not known to be `Send`.
 async fn check(root: &Client, token: &Secret, valid: bool) -> Outcome<()> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
